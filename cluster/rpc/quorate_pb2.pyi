@@ -1730,7 +1730,7 @@ class SchedulesRequest(_message.Message):
     def __init__(self, names: _Optional[_Iterable[str]] = ..., after: _Optional[str] = ..., coming: _Optional[int] = ...) -> None: ...
 
 class ScheduleView(_message.Message):
-    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "is_paused", "who", "changed_ms", "coming", "fired", "waiting", "last_key", "last_ms", "skipped", "skipped_from_ms", "skipped_before_ms", "error", "expires_ms", "tenant", "tags")
+    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "is_paused", "who", "changed_ms", "coming", "fired", "waiting", "last_key", "last_ms", "skipped", "skipped_from_ms", "skipped_before_ms", "error", "expires_ms", "tenant", "tags", "arguments_text")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -1761,6 +1761,7 @@ class ScheduleView(_message.Message):
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     TENANT_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_TEXT_FIELD_NUMBER: _ClassVar[int]
     name: str
     handler: str
     arguments: bytes
@@ -1791,7 +1792,8 @@ class ScheduleView(_message.Message):
     expires_ms: int
     tenant: str
     tags: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., is_paused: _Optional[bool] = ..., who: _Optional[str] = ..., changed_ms: _Optional[int] = ..., coming: _Optional[_Iterable[str]] = ..., fired: _Optional[int] = ..., waiting: _Optional[int] = ..., last_key: _Optional[int] = ..., last_ms: _Optional[int] = ..., skipped: _Optional[str] = ..., skipped_from_ms: _Optional[int] = ..., skipped_before_ms: _Optional[int] = ..., error: _Optional[str] = ..., expires_ms: _Optional[int] = ..., tenant: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
+    arguments_text: str
+    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., is_paused: _Optional[bool] = ..., who: _Optional[str] = ..., changed_ms: _Optional[int] = ..., coming: _Optional[_Iterable[str]] = ..., fired: _Optional[int] = ..., waiting: _Optional[int] = ..., last_key: _Optional[int] = ..., last_ms: _Optional[int] = ..., skipped: _Optional[str] = ..., skipped_from_ms: _Optional[int] = ..., skipped_before_ms: _Optional[int] = ..., error: _Optional[str] = ..., expires_ms: _Optional[int] = ..., tenant: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., arguments_text: _Optional[str] = ...) -> None: ...
 
 class SchedulesResponse(_message.Message):
     __slots__ = ("schedules", "next")

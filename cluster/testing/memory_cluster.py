@@ -133,7 +133,7 @@ class MemoryCluster(MemoryQueues):
             self._ledger, orders.bursts, self._pauses, handlers, now_ms=now_ms, on_dead=self._dead.append
         )
         self.recurring = MemorySchedules(
-            self._ledger, table, now_ms=now_ms, validate=self.tasks.known.check, submit=self._submit
+            self._ledger, table, now_ms=now_ms, known=self.tasks.known, submit=self._submit
         )
         self._submitted: dict[int, SubmittedTask] = {}
 
@@ -309,7 +309,7 @@ class MemoryCluster(MemoryQueues):
         """Return the schedules whose names sort after `after`, each with up to `coming` upcoming fire times."""
         return self.recurring.page(names, after=after, coming=coming)
 
-    def log_page(self, key: int, after: str = "", *, timeout_s: float) -> LogPage:
+    def log_page(self, key: int, after: str = "", *, timeout_s: float, is_following: bool = False) -> LogPage:
         if not self.tasks.has(key):
             return unknown_task(key, after)
         return self.logs.page(key, after, is_finished=not self.wait([key], timeout_s=0.0))

@@ -19,12 +19,12 @@ from quorate.cluster.node.schedules.schedule_check import checked
 from quorate.cluster.node.schedules.schedule_page import page_of
 from quorate.cluster.node.schedules.schedule_state import Firing
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, change, confirm, fire
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import CommandRefused, SingleLedger
-from quorate.executor.internal_api import CallShape
 
 BATCH_SIZE = 500  # schedules per iteration
 
@@ -32,7 +32,7 @@ BATCH_SIZE = 500  # schedules per iteration
 class MemorySchedules:
     """Fires the schedules in `table`, which `ledger` hosts.
 
-    `validate(handler, call, priority, guarantee)` raises if such a task would be refused. `submit` stores a task.
+    `known` decides whether a task would be refused. `submit` stores a task.
     """
 
     def __init__(
@@ -41,20 +41,20 @@ class MemorySchedules:
         table: SchedulesTable,
         *,
         now_ms: Callable[[], int],
-        validate: Callable[[str, CallShape | None, str, str], None],
+        known: KnownHandlers,
         submit: Callable[[NewTask], Submitted],
     ) -> None:
         self._ledger = ledger
         self._table = table
         self._now_ms = now_ms
-        self._validate = validate
+        self._known = known
         self._submit = submit
         self._agenda = Agenda()
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str) -> bool:
         """Add or replace a schedule, and return whether it is new."""
         wanted = checked(schedule)
-        self._validate(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
+        self._known.check(wanted.handler, call_of(wanted), wanted.priority, wanted.guarantee)
         is_new = bool(self._command(add(wanted, who or "unknown", is_replacing=is_replacing)))
         self.fire()
         return is_new
@@ -66,7 +66,7 @@ class MemorySchedules:
 
     def page(self, names: Sequence[str], *, after: str, coming: int) -> SchedulesPage:
         """Return the schedules whose names sort after `after`, each with up to `coming` upcoming fire times."""
-        return page_of(self._table.states(), names, after=after, coming=coming)
+        return page_of(self._table.states(), names, self._known.hidden, after=after, coming=coming)
 
     def next_ms(self) -> int | None:
         return self._agenda.next_ms()

@@ -21,7 +21,6 @@ from quorate.cluster.client.administration.newest_dead import NewestDead
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.clocks import wall_clock_ms
-from quorate.cluster.values.argument_text import arguments_text
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.limit_subjects import handler_in, named_limit_warning
 from quorate.cluster.values.query_text import parse_query
@@ -219,7 +218,7 @@ def _matching_doubts(views: Sequence[DoubtView], params: QueryParams) -> list[Do
 
 async def schedules(client: AsyncClient, params: QueryParams) -> Json:
     views = await client.schedules.list(coming=NEXT_FIRINGS)
-    return {"schedules": [_json(view) | {"arguments": arguments_text(view.arguments)} for view in views]}
+    return {"schedules": [_json(view) for view in views]}
 
 
 async def limits(client: AsyncClient, params: QueryParams) -> Json:

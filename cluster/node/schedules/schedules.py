@@ -76,4 +76,4 @@ class Schedules:
         """List the schedules whose names sort after `after`, each with its next `coming` firing times."""
         with ledger_errors(LIST_COMMAND):
             self._ledger.barrier(timeout_s=timeout_s)  # so that changes made through other nodes are visible
-        return page_of(self._table.states(), names, after=after, coming=coming)
+        return page_of(self._table.states(), names, self._submits.hidden, after=after, coming=coming)

@@ -91,6 +91,7 @@ class Submits:
         self._debounced = debounced
         self._aliases = aliases
         self._known = routes.known
+        self.hidden = routes.known.hidden
         self._catch_up = CatchUp(ledger, self._gate, self._known, others)
         self.keys = KeyBlocks(ledger, self._gate)
         self._lock = threading.Lock()  # for the counts

@@ -72,6 +72,7 @@ class ScheduleView(Schedule):
         skipped_from_ms: The start of the skipped period, inclusive.
         skipped_before_ms: The end of the skipped period, exclusive.
         error: Why the responding node cannot compute the fire times, or empty.
+        arguments_text: A short description of the arguments, with secrets masked.
     """
 
     is_paused: bool
@@ -86,6 +87,7 @@ class ScheduleView(Schedule):
     skipped_from_ms: int = 0
     skipped_before_ms: int = 0
     error: str = ""
+    arguments_text: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

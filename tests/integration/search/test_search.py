@@ -141,6 +141,21 @@ def test_a_schedule_gives_its_tasks_a_tenant_and_tags(client, order):
     assert keys(client, f"tenant:t{order} tag:nightly") == [task.key]
 
 
+def test_the_description_of_a_schedule_is_masked(client, order):
+    account = {"name": "ann", "pin": "hunter2"}
+    client.schedules.add(f"masked:{order}", "register", (order, "hunter2", account, "hunter2"), cron="0 2 1 1 *")
+    [view] = (each for each in client.schedules.list() if each.name == f"masked:{order}")
+    assert view.arguments_text == f"{order}, ***, {{'name': 'ann', 'pin': ***}}, ***"
+
+
+def test_text_is_found_although_its_description_escapes_it(client, order):
+    words = f"{order}\N{NO-BREAK SPACE}EUR", f"می\N{ZERO WIDTH NON-JOINER}خواهم{order}"
+    task = client.submit("confirm", *words)
+    task.result(WITHIN_S)
+    for word in words:
+        assert keys(client, TaskQuery(words=(word,))) == [task.key]
+
+
 def test_a_batch_handler_is_no_parent(client, order):
     client.options(tags=["one of many"]).submit("ship_together", order).result(WITHIN_S)
     [subtask] = found(client, f"{order} handler:confirm")

@@ -32,7 +32,7 @@ export default {
       rows: data.schedules, key: (one) => one.name, none: "There are no schedules. Create one with quorate schedule add.",
       columns: [
         { name: "Schedule", cell: (one) => one.name },
-        { name: "Task", cell: (one) => `${one.handler}(${one.arguments})${one.tenant ? ` for ${one.tenant}` : ""}` },
+        { name: "Task", cell: (one) => `${one.handler}(${one.arguments_text})${one.tenant ? ` for ${one.tenant}` : ""}` },
         { name: "Rule", cell: when },
         { name: "Next runs", cell: next },
         { name: "Last run", cell: (one) => one.last_ms ? taskLink(one.last_key, moment(one.last_ms)) : "never", kind: "tight" },
