@@ -251,7 +251,8 @@ class CapacityView:
                 # Keep isolated tasks unless they cannot start at all, as during a pause. Withdrawing them would be
                 # futile: the caller sees the room of the handler's usual pool, which these tasks do not use, and would
                 # offer them again immediately.
-                room = 0 if self.profile(queue.handler, queue.kind).blocker else queue.queued
+                is_stuck = self.profile(queue.handler, queue.kind).blocker or self._lacks_workers(queue)
+                room = 0 if is_stuck else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
                 capacity.reserve(queue.handler, queue.kind, min(room, queue.queued))

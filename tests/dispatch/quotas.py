@@ -174,6 +174,13 @@ def isolated_retries() -> Scenario:
     return Scenario(seed=1, submits=submits, changes=changes, handlers=handlers, nodes=1, partitions=1, returns=0.0)
 
 
+def isolated_without_workers(seed: int) -> Scenario:
+    """Return isolated retries on two nodes, one of which can start no worker from just before they arrive."""
+    changes = [Change(1.0, "crash_worker", 0), Change(1.0, "crash_worker", 1), Change(1.001, "break_workers", seed % 2)]
+    base = replace(isolated_retries(), seed=seed, nodes=2, changes=changes)
+    return replace(base, submits=[Submit(PLAIN, 0.3, run_s=1.0)] * 2)
+
+
 def paced(seed: int) -> Scenario:
     """Return tasks that wait for `max_rate` on a node whose workers are idle."""
     return Scenario(seed=seed, submits=[Submit(PLAIN)] * 40, handlers={PLAIN: {"max_rate": 5.0}}, nodes=1, returns=0.0)

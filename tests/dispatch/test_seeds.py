@@ -207,6 +207,11 @@ def test_a_task_whose_check_cannot_start_moves_to_another_node() -> None:
     assert result.clean, result.why
 
 
+def test_an_isolated_retry_whose_worker_cannot_start_moves_to_another_node() -> None:
+    results = [play(quotas.isolated_without_workers(seed)) for seed in range(6)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+
+
 def test_fifty_nodes_share_the_work_of_six_partitions() -> None:
     result = play(scenario.fleet())
     assert result.clean, result.why
