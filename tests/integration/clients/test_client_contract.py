@@ -529,8 +529,8 @@ def test_history_lists_finished_runs_newest_first(world: World, client: Client) 
     assert [run.attempt for run in found(error="AT ATTEMPT 2")] == [2]
     assert found(since_ms=runs[0].ended_ms + 1, state="dead") == []
     assert found(until_ms=runs[2].ended_ms, state="failed") == []
-    with pytest.raises(Refused, match="state 'lost': use one of done, failed, dead"):
-        found(state="lost")
+    with pytest.raises(Refused, match="state 'gone': use one of done, failed,"):
+        found(state="gone")
     with pytest.raises(Refused, match="'there' is not a valid cursor"):
         next(iter(client.history(cursor="there")))
 

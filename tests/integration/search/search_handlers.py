@@ -14,7 +14,7 @@ class Account(BaseModel):
 
 
 @handler
-def confirm(order, to=""):
+def confirm_order(order, to=""):
     return None
 
 
@@ -24,18 +24,18 @@ def refuse(order):
 
 
 @handler(retry=Retry(max_attempts=2, base_s=0.01))
-def flaky(context: Context, order):
+def call_gateway(context: Context, order):
     if context.attempt == 1:
         raise TimeoutError("the gateway is slow")
 
 
 @handler
-def postpone(order):
+def postpone_order(order):
     raise RetryLater(3600)
 
 
 @handler
-def hold(order, until):
+def hold_order(order, until):
     while not Path(until).exists():
         time.sleep(0.05)
 
@@ -46,21 +46,21 @@ def held_back(order, password=""):
 
 
 @handler
-def ship(context: Context, order, depth):
+def ship_order_parts(context: Context, order, depth):
     if depth:
         with Client() as client:
-            client.options(tags=[f"depth:{depth}"]).submit(ship, order, depth - 1)
+            client.options(tags=[f"depth:{depth}"]).submit(ship_order_parts, order, depth - 1)
     return context.tags
 
 
 @handler(batch=Batch())
 def ship_together(calls):
     with Client() as client:
-        client.submit(confirm, calls[0].args[0])
+        client.submit(confirm_order, calls[0].args[0])
 
 
 @handler(convert=True, hide_arguments=["birthday"])
-def register(order, password, account: Account, birthday):
+def register_account(order, password, account: Account, birthday):
     return None
 
 

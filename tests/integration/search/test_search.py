@@ -60,9 +60,9 @@ def keys(client, query, **options):
 
 
 def test_one_search_finds_an_order_in_every_state(client, order):
-    done, dead = client.submit("confirm", order, to="ann"), client.submit("refuse", order)
-    retrying, delayed = client.submit("postpone", order), client.submit("confirm", order, delay_s=3600)
-    client.submit("confirm", order + 1_000_000)
+    done, dead = client.submit("confirm_order", order, to="ann"), client.submit("refuse", order)
+    retrying, delayed = client.submit("postpone_order", order), client.submit("confirm_order", order, delay_s=3600)
+    client.submit("confirm_order", order + 1_000_000)
     client.wait([done.key, dead.key], WITHIN_S)
     until(lambda: retrying.status().due_ms, "the retry is stored")
     with held_back(client):
@@ -83,7 +83,7 @@ def test_one_search_finds_an_order_in_every_state(client, order):
 
 
 def test_every_node_finds_a_running_task_and_finds_it_as_soon_as_it_is_done(cluster, order, tmp_path):
-    task = cluster.client.submit("hold", order, str(tmp_path / "go"))
+    task = cluster.client.submit("hold_order", order, str(tmp_path / "go"))
     clients = [cluster.connect(api) for api in cluster.apis]
     for client in clients:
         until(lambda client=client: keys(client, f"{order} state:running") == [task.key], "the task is running")
@@ -96,9 +96,9 @@ def test_every_node_finds_a_running_task_and_finds_it_as_soon_as_it_is_done(clus
 def test_each_term_narrows_the_search(client, order):
     tenant, alias = f"Größe-{order}", f"invoice {order}"
     one = client.options(tenant=tenant, alias=alias, tags=["a", f"o:{order}"]).submit(
-        "confirm", order, to="ÄNN\\O'Hara\""
+        "confirm_order", order, to="ÄNN\\O'Hara\""
     )
-    dead, flaky = client.submit("refuse", order), client.submit("flaky", order)
+    dead, flaky = client.submit("refuse", order), client.submit("call_gateway", order)
     client.wait([one.key, dead.key, flaky.key], WITHIN_S)
     for query, expected in {
         f"tenant:{tenant}": [one],
@@ -122,7 +122,7 @@ def test_each_term_narrows_the_search(client, order):
 
 def test_subtasks_inherit_tags_and_name_their_parents(client, order):
     job = f"job-{order}"
-    first = client.options(tags=[job]).submit("ship", order, 2)
+    first = client.options(tags=[job]).submit("ship_order_parts", order, 2)
     until(lambda: len(keys(client, f"tag:{job} state:done")) == 3, "the job is done")
     [child] = found(client, f"parent:{first.key}")
     [grandchild] = found(client, f"parent:{child.key}")
@@ -134,8 +134,8 @@ def test_subtasks_inherit_tags_and_name_their_parents(client, order):
 
 def test_a_schedule_gives_its_tasks_a_tenant_and_tags(client, order):
     options = {"cron": "0 2 1 1 *", "tenant": f"t{order}", "tags": ["nightly"]}
-    assert client.schedules.add(f"nightly:{order}", "ship", (order, 0), **options)
-    assert not client.schedules.add(f"nightly:{order}", "ship", (order, 0), **options)
+    assert client.schedules.add(f"nightly:{order}", "ship_order_parts", (order, 0), **options)
+    assert not client.schedules.add(f"nightly:{order}", "ship_order_parts", (order, 0), **options)
     task = client.schedules.run(f"nightly:{order}")
     assert task.result(WITHIN_S) == ["nightly"]
     assert keys(client, f"tenant:t{order} tag:nightly") == [task.key]
@@ -143,14 +143,16 @@ def test_a_schedule_gives_its_tasks_a_tenant_and_tags(client, order):
 
 def test_the_description_of_a_schedule_is_masked(client, order):
     account = {"name": "ann", "pin": "hunter2"}
-    client.schedules.add(f"masked:{order}", "register", (order, "hunter2", account, "hunter2"), cron="0 2 1 1 *")
+    client.schedules.add(
+        f"masked:{order}", "register_account", (order, "hunter2", account, "hunter2"), cron="0 2 1 1 *"
+    )
     [view] = (each for each in client.schedules.list() if each.name == f"masked:{order}")
     assert view.arguments_text == f"{order}, ***, {{'name': 'ann', 'pin': ***}}, ***"
 
 
 def test_text_is_found_although_its_description_escapes_it(client, order):
     words = f"{order}\N{NO-BREAK SPACE}EUR", f"می\N{ZERO WIDTH NON-JOINER}خواهم{order}"
-    task = client.submit("confirm", *words)
+    task = client.submit("confirm_order", *words)
     task.result(WITHIN_S)
     for word in words:
         assert keys(client, TaskQuery(words=(word,))) == [task.key]
@@ -158,7 +160,7 @@ def test_text_is_found_although_its_description_escapes_it(client, order):
 
 def test_a_batch_handler_is_no_parent(client, order):
     client.options(tags=["one of many"]).submit("ship_together", order).result(WITHIN_S)
-    [subtask] = found(client, f"{order} handler:confirm")
+    [subtask] = found(client, f"{order} handler:confirm_order")
     assert (subtask.description.parent, subtask.description.tags) == (0, ())
 
 
@@ -186,15 +188,15 @@ def test_cancelled_tasks_keep_their_descriptions(client, order):
 def test_secrets_are_masked_in_every_state(client, order):
     secret, tagged = uuid.uuid4().hex, client.options(tags=[f"secrets-{order}"])
     arguments = order, secret, {"name": "ann", "pin": secret}, secret
-    client.options(tags=[f"secrets-{order}"], delay_s=3600).submit("register", *arguments)
-    tagged.submit("register", *arguments)
+    client.options(tags=[f"secrets-{order}"], delay_s=3600).submit("register_account", *arguments)
+    tagged.submit("register_account", *arguments)
     tagged.submit("diagnose", secret)
     tagged.submit("login", order, secret)
     until(lambda: len(keys(client, f"tag:secrets-{order} state:done")) == 3, "the tasks and the hook are done")
     texts = [
         (task.description.handler, task.description.arguments_text) for task in found(client, f"tag:secrets-{order}")
     ]
-    assert texts.count(("register", f"{order}, ***, {{'name': 'ann', 'pin': ***}}, ***")) == 2
+    assert texts.count(("register_account", f"{order}, ***, {{'name': 'ann', 'pin': ***}}, ***")) == 2
     assert {("diagnose", "***"), ("login", f"{order}, ***")} < set(texts)
     assert secret not in str(texts)
     assert not found(client, secret)
@@ -211,7 +213,7 @@ def test_no_secret_is_stored_in_the_history(cluster, order):
 
 
 def test_small_pages_return_each_task_once(client, order):
-    tasks = [new_task(name, (order,), delay_s=delay_s) for name in ("confirm", "refuse") for delay_s in (0, 3600)]
+    tasks = [new_task(name, (order,), delay_s=delay_s) for name in ("confirm_order", "refuse") for delay_s in (0, 3600)]
     submitted = sorted(answer.key for answer in client.submit_tasks(tasks * 3))
     until(lambda: len(keys(client, f"{order} state:dead") + keys(client, f"{order} state:done")) == 6, "six have ended")
     seen, cursor = [], ""
@@ -226,7 +228,7 @@ def test_small_pages_return_each_task_once(client, order):
 
 
 def test_every_task_of_a_fast_batch_is_found(cluster):
-    group = cluster.client.submit_many("confirm", [(f"bulk-{number}-",) for number in range(30_000)])
+    group = cluster.client.submit_many("confirm_order", [(f"bulk-{number}-",) for number in range(30_000)])
     assert group.wait(WITHIN_S).done == 30_000
     assert keys(cluster.client, "bulk-29000-") == [group.keys[29_000]]
     pages = list(cluster.client.search("bulk-1 000-"))

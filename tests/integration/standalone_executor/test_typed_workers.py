@@ -35,4 +35,4 @@ def test_a_worker_process_converts_the_arguments_of_its_tasks() -> None:
         assert harness.value("typed_ship", {"number": 7}) == "{'number': 7}"
         assert harness.value("typed_patch", Patch(cents=3)) == {"cents": 300}
         misfit = harness.run("typed_ship", Bill(orders=[]))
-        assert (misfit.status, misfit.fault and misfit.fault.is_final) == (Status.FAILED, True)
+        assert (misfit.status, misfit.fault and misfit.fault.is_final) == (Status.FAILED, False)

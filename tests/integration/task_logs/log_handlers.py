@@ -56,7 +56,7 @@ def markup(context: Context, gate: str) -> None:
 
 
 @handler
-async def count(context: Context, gate: str) -> int:
+async def emit_numbers(context: Context, gate: str) -> int:
     """Emit consecutive numbers until the file `gate` exists, and return how many."""
     number = 0
     while not number or not Path(gate).exists():
@@ -67,7 +67,7 @@ async def count(context: Context, gate: str) -> int:
 
 
 @handler
-def pay(context: Context, after_s: float = 0.0, success: str = "PAID\n") -> str:
+def pay_at_second_try(context: Context, after_s: float = 0.0, success: str = "PAID\n") -> str:
     if context.attempt == 1:
         print("FAILED")
         raise RetryLater(after_s)
@@ -85,7 +85,7 @@ def flood(context: Context) -> None:
 
 
 @handler(retry=Retry(max_attempts=1))
-def crash(gate: str) -> None:
+def log_and_crash(gate: str) -> None:
     print("last words\n", end="")  # one write, because the last moments before a kill can be lost
     while not Path(gate).exists():
         time.sleep(POLL_S)

@@ -32,7 +32,7 @@ def test_every_node_has_each_attempt_and_a_follower_misses_nothing_when_voters_d
     client, first = cluster.client, cluster.start_worker()
     cluster.until_workers(1)
 
-    paid = client.submit("pay", after_s=3600)
+    paid = client.submit("pay_at_second_try", after_s=3600)
     until(lambda: paid.status().due_ms and paid.status().state is TaskState.RETRYING, "the first attempt has failed")
     first.terminate()
     first.wait()
@@ -42,7 +42,7 @@ def test_every_node_has_each_attempt_and_a_follower_misses_nothing_when_voters_d
     assert [cluster.connect(api).output(paid.key).text for api in cluster.apis] == [RETRIED] * 3
 
     # The voter that dies both hosts the worker and serves the follower.
-    counting = client.submit("count", str(tmp_path / "gate"))
+    counting = client.submit("emit_numbers", str(tmp_path / "gate"))
     [host] = until(lambda: [each.node for each in client.workers() if each.name == "worker2" and each.node])
     at = cluster.names.index(host)
     follower = cluster.connect(",".join(cluster.apis[at:] + cluster.apis[:at]))
@@ -69,9 +69,12 @@ def test_tasks_finish_without_the_logs_topic_and_logs_return_with_it(clusters, k
     assert list(client.submit("tell").log(follow=True, timeout_s=WITHIN_S))
     admin.delete_topics([topic])[topic].result(WITHIN_S)
     until(lambda: f"no topic {topic}" in list(client.log_pages(client.submit("silent").key))[-1].note, "it is missed")
-    assert client.submit("pay").result(WITHIN_S) == "paid"
+    assert client.submit("pay_at_second_try").result(WITHIN_S) == "paid"
     admin.create_topics([NewTopic(topic, 1, 1)])[topic].result(WITHIN_S)
-    until(lambda: client.submit("pay").result(WITHIN_S) and list(client.submit("tell").log(follow=True)), "logs return")
+    until(
+        lambda: client.submit("pay_at_second_try").result(WITHIN_S) and list(client.submit("tell").log(follow=True)),
+        "logs return",
+    )
 
 
 def test_output_is_available_with_nodes_workers_and_clients_of_0_7(kafka, topic_prefix, tmp_path, request):

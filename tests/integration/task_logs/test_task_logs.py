@@ -97,7 +97,7 @@ def test_output_progress_and_values_are_logged_in_order(client, name):
 
 
 def test_reading_without_follow_ends_while_the_task_keeps_logging(node, tmp_path):
-    task = node.client.submit("count", str(tmp_path / "gate"))
+    task = node.client.submit("emit_numbers", str(tmp_path / "gate"))
     next(task.log(follow=True, timeout_s=WITHIN_S))
     page = next(node.client.log_pages(task.key))
     (tmp_path / "gate").touch()
@@ -112,7 +112,7 @@ def test_a_log_is_complete_as_soon_as_its_task_has_finished(client):
 
 
 def test_a_failed_attempt_is_labelled_even_if_the_successful_one_is_silent(client):
-    task = client.submit("pay", success="")
+    task = client.submit("pay_at_second_try", success="")
     assert task.result(WITHIN_S) == "paid"
     view = client.output(task.key)
     assert view.text == f"--- attempt 1 on {view.node}: failed ---\nFAILED\n"
@@ -168,7 +168,7 @@ def test_the_in_memory_cluster_serves_a_log_while_another_thread_runs_the_task(t
 def test_an_async_client_gets_the_values_while_the_task_runs(node, tmp_path):
     async def follow():
         async with AsyncClient(node.api, token=TOKENS["submit"], timeout_s=WITHIN_S) as client:
-            task, values = await client.submit("count", str(tmp_path / "gate")), []
+            task, values = await client.submit("emit_numbers", str(tmp_path / "gate")), []
             async for entry in task.log(follow=True, timeout_s=WITHIN_S):
                 if entry.kind is LogKind.VALUE:
                     values.append(entry.value)
@@ -180,7 +180,7 @@ def test_an_async_client_gets_the_values_while_the_task_runs(node, tmp_path):
 
 
 def test_the_output_of_a_process_that_is_killed_is_kept(node, tmp_path):
-    entries = node.client.submit("crash", str(tmp_path / "gate")).log(follow=True, timeout_s=WITHIN_S)
+    entries = node.client.submit("log_and_crash", str(tmp_path / "gate")).log(follow=True, timeout_s=WITHIN_S)
     first = next(entries)
     (tmp_path / "gate").touch()
     assert contents([first, *entries]) == [("output", "last words\n"), ("end", "died")]
@@ -199,7 +199,7 @@ def test_the_command_follows_a_log_and_escapes_control_characters(node, tmp_path
 
 
 def test_events_resume_behind_the_last_event_id(node, http, tmp_path):
-    task = node.client.submit("count", str(tmp_path / "gate"))
+    task = node.client.submit("emit_numbers", str(tmp_path / "gate"))
     path = f"/tasks/{task.key}/log"
     with http.stream("GET", path, headers=READER) as response:
         assert response.headers["content-type"].startswith("text/event-stream")
@@ -244,7 +244,7 @@ def test_the_page_shows_a_log_live_and_as_text(node, tmp_path):
         (tmp_path / "gate").touch()
         expect(log).to_contain_text('"last"Attempt 1 ended: done')
         assert log.locator("img").count() == 0
-        show("pay")
+        show("pay_at_second_try")
         expect(log.locator(".attempt")).to_have_text(["Attempt 1 on node1", "Attempt 2 on node1"])
         show("silent")
         expect(log).to_have_text("The task has logged nothing.")
