@@ -208,10 +208,10 @@ class FlowThread:
         """
         deadline, tasks = time.monotonic() + timeout_s, self.own.tasks
         while len(tasks) and self._thread.is_alive():
-            if time.monotonic() >= deadline and not (tasks.unrecorded() and is_patient()):
+            if time.monotonic() >= deadline and not (tasks.life.unrecorded() and is_patient()):
                 break
             time.sleep(DRAIN_POLL_S)
-        return tasks.unrecorded()
+        return tasks.life.unrecorded()
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():

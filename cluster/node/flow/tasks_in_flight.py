@@ -36,7 +36,7 @@ from quorate.cluster.node.lifecycle.events import (
 )
 from quorate.cluster.node.lifecycle.instructions import ReturnPermits
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
-from quorate.cluster.node.lifecycle.live_task import RECORDING, Record, State
+from quorate.cluster.node.lifecycle.live_task import Record, State
 from quorate.cluster.node.lifecycle.record_classifier import Arrival, RecordClassifier, Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
@@ -136,10 +136,6 @@ class TasksInFlight:
     @property
     def unwritten_bytes(self) -> int:
         return 2 * self._driver.store.pending_bytes  # the Kafka library has a copy
-
-    def unrecorded(self) -> list[int]:
-        """Return the keys of the tasks whose runs have ended, and whose outcomes the ledger does not have yet."""
-        return [key for key in self.keys(len(self)) if self.life.state(key) in RECORDING]
 
     def retried(self) -> dict[str, int]:
         """Return the number of retries by handler."""

@@ -97,7 +97,7 @@ class State(enum.StrEnum):  # a StrEnum, because its hash is faster than that of
 
 
 IN_EXECUTOR = frozenset({State.RUNNING, State.RUNNING_UNCLAIMED, State.CLAIMING_RUN})  # running, or about to
-RECORDING = frozenset({State.STORING_RESULT, State.STORING_RETRY, State.STORING_DEAD, State.MARKING, State.FAILING})
+_RECORDING = frozenset({State.STORING_RESULT, State.STORING_RETRY, State.STORING_DEAD, State.MARKING, State.FAILING})
 
 
 class Ending(enum.Enum):
@@ -165,6 +165,13 @@ class LiveTask:
     is_superseded: bool = False  # the claim that was requested during the run was refused
     pending: RunEnd | bytes | None = None  # the failure or result of a run that ended before its claim was answered
     duplicates: tuple[Record, ...] = ()  # further Kafka records of the same task
+
+    @property
+    def is_unrecorded(self) -> bool:
+        """Whether a run has ended, and the ledger does not have its outcome yet."""
+        if isinstance(pending := self.pending, RunEnd):
+            return pending.ending not in (Ending.RETURNED, Ending.MISSING, Ending.EXPIRED)
+        return pending is not None or self.state in _RECORDING
 
     @property
     def may_have_run(self) -> bool:

@@ -142,6 +142,10 @@ class TaskLife:
         task = self._store.tasks.get(key)
         return None if task is None else task.state
 
+    def unrecorded(self) -> list[int]:
+        """Return the keys of the tasks whose runs have ended, and whose outcomes the ledger does not have yet."""
+        return [task.key for task in tuple(self._store.tasks.values()) if task.is_unrecorded]  # the copy is atomic
+
     def claim_of(self, key: int) -> tuple[int, int]:
         """Return the attempt and session of the task's current or last claim, or (0, 0) if there is none."""
         task = self._store.tasks.get(key)

@@ -514,6 +514,18 @@ def test_a_key_that_is_held_elsewhere_or_in_doubt_is_given_back(session: int, do
     assert Flow(record()).handle(ClaimAnswered(keys=[1], answers=held, doubted=doubted)) == GIVEN_BACK
 
 
+@pytest.mark.parametrize(
+    ("end", "unrecorded"),
+    [(RunsSucceeded(keys=[1], results=[None]), [1]), (ended(Ending.FAILED), [1]), (ended(Ending.RETURNED), [])],
+)
+def test_a_run_that_ends_while_its_claim_is_unanswered_is_unrecorded(end, unrecorded) -> None:
+    flow = Flow(unclaimed())
+    assert flow.handle(Revoked(assignment_id=ORIGIN.assignment_id)) == [Claim(pairs=[(1, 0)])]
+    assert flow.core.unrecorded() == []
+    flow.handle(end)
+    assert flow.core.unrecorded() == unrecorded
+
+
 def test_a_claim_whose_answer_was_lost_is_released() -> None:
     flow = Flow(record())
     assert flow.handle(claimed(ClaimKind.HELD, 3)) == [Release(pairs=[(1, 3)])]
