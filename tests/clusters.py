@@ -6,7 +6,7 @@ and on workers. Either fixture kills the processes and deletes the topics, even 
 """
 
 import os
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -15,6 +15,7 @@ from quorate.cluster.local.cluster_file import is_running, read_state
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.node_command import QUORATE
+from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.timings import DEFAULT_TIMINGS
 from tests import commands, shared_broker
 from tests.chaos.upgrades.versioned_node import ROOT, shared_release
@@ -126,9 +127,14 @@ class Cluster(LocalCluster):
 
     def until_workers(self, count):
         """Wait until each node lists this many ready workers."""
+
+        def lists_them(client):
+            with suppress(Unavailable):  # a new client gives a node that is starting only three seconds
+                return sum(each.ready for each in client.workers()) == count
+
         for api in self.apis:
             with Client(api, timeout_s=WITHIN_S) as client:
-                until(lambda: sum(each.ready for each in client.workers()) == count, f"{api} lists {count} workers")
+                until(lambda: lists_them(client), f"{api} lists {count} workers")
 
     def until_worker_of(self, node):
         def has_handlers():
