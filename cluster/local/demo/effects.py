@@ -20,6 +20,11 @@ CREATE TABLE IF NOT EXISTS checks (key INTEGER NOT NULL, is_found INTEGER NOT NU
 """
 
 
+def stall_file(database: str) -> Path:
+    """Return the file whose existence keeps the bank from replying to payments."""
+    return Path(f"{database}.stall")
+
+
 class Effects:
     """A thread-safe connection to the file. Each write is committed immediately."""
 

@@ -7,11 +7,12 @@ import functools
 import hashlib
 import time
 
-from quorate.cluster.local.demo.effects import Effects
+from quorate.cluster.local.demo.effects import Effects, stall_file
 from quorate.cluster.local.demo.report import Effect
 from quorate.executor import Context, handler
 
 BANK_REPLY_S = 1.0
+STALL_POLL_S = 0.05
 SETTLE_S = 1.0  # the check waits this long for a payment that is still on its way
 REPORT_S = 1.0
 
@@ -30,6 +31,8 @@ async def pay(database: str, submitted_at: float, context: Context) -> None:
     effect = Effect(context.key, time.monotonic() - submitted_at)
     await asyncio.to_thread(_effects(database).record, effect)
     await asyncio.sleep(BANK_REPLY_S)
+    while await asyncio.to_thread(stall_file(database).exists):
+        await asyncio.sleep(STALL_POLL_S)
 
 
 @handler(name="build_report", lane="cpu-long")

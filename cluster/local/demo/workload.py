@@ -10,6 +10,7 @@ from pathlib import Path
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
+from quorate.cluster.local.demo.effects import stall_file
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import TaskState
@@ -69,21 +70,32 @@ class Workload:
         if len(addresses) < 3:  # they would lose their quorum
             return 0.0
         time.sleep(KILL_AFTER_S)
-        for _ in polling(PAYMENT_WITHIN_S, POLL_S):
-            if self._is_paying(leader := _leader(self._client)):
-                break
+        leader, killed_at = self._kill_paying_leader()
+        self._say(f"Killed the leader, {leader}, with SIGKILL.")
         with Client(",".join(api for name, api in addresses.items() if name != leader)) as survivors:
-            killed_at = time.monotonic()
-            self._cluster.kill(leader)
-            self._say(f"Killed the leader, {leader}, with SIGKILL.")
             successor = _leader(survivors)
             without_leader_s = time.monotonic() - killed_at
         self._say(f"{successor} was elected after {without_leader_s:.1f} s. Restarting {leader} ...")
         self._cluster.start_node(leader)
         return without_leader_s
 
-    def _is_paying(self, node: str) -> bool:
-        statuses = self._client.statuses(list(self.payments))
+    def _kill_paying_leader(self) -> tuple[str, float]:
+        """Return its name and the time. The bank stalls meanwhile, because a payment can end before its status arrives."""
+        stall = stall_file(self._database)
+        stall.touch()
+        try:
+            first = len(self.payments) + 1  # an earlier payment may already have its reply
+            for _ in polling(PAYMENT_WITHIN_S, POLL_S):
+                if self._is_paying(leader := _leader(self._client), self.payments[first:]):
+                    break
+            killed_at = time.monotonic()
+            self._cluster.kill(leader)
+            return leader, killed_at
+        finally:
+            stall.unlink()
+
+    def _is_paying(self, node: str, payments: list[int]) -> bool:
+        statuses = self._client.statuses(payments)
         return any(status.state is TaskState.RUNNING and status.node == node for status in statuses)
 
     def _wait_for_tasks(self) -> None:
