@@ -28,6 +28,21 @@ WAITING_S = 60.0  # long enough for the node to hold back every limited tenant, 
 WEEK_S = 7 * 86_400
 
 
+def submit_same(client: Client, handler: str, argument: object, count: int, **options: Any) -> Iterator[TaskGroup]:
+    for first in range(0, count, STEP):
+        yield client.submit_many(handler, [(argument,)] * min(STEP, count - first), **options)
+
+
+def submit_each(client: Client, handler: str, option: str, count: int) -> list[int]:
+    """Submit tasks that each have another value of this option, and return the keys of those that were accepted."""
+    keys: list[int] = []
+    for first in range(0, count, STEP):
+        numbers = range(first, min(count, first + STEP))
+        tasks = [new_task(handler, [number], **{option: f"{number:036}"}) for number in numbers]
+        keys += [answer.key for answer in client.submit_tasks(tasks, TIMEOUT_S) if answer.error is None]
+    return keys
+
+
 class BusyDay:
     """Each public method is a case. It takes a number of tasks, and adds to `figures`."""
 
@@ -113,16 +128,10 @@ class BusyDay:
 
     def _submit(self, handler: str, count: int, **options: Any) -> Iterator[TaskGroup]:
         argument = str(self._repaired) if handler in ("broken", "outage") else 1
-        for first in range(0, count, STEP):
-            yield self._client.submit_many(handler, [(argument,)] * min(STEP, count - first), **options)
+        return submit_same(self._client, handler, argument, count, **options)
 
     def _submit_each(self, count: int, option: str, handler: str = "nothing") -> list[int]:
-        """Submit tasks that each have another value of this option."""
-        keys: list[int] = []
-        for first in range(0, count, STEP):
-            numbers = range(first, min(count, first + STEP))
-            tasks = [new_task(handler, [number], **{option: f"{number:036}"}) for number in numbers]
-            keys += [answer.key for answer in self._client.submit_tasks(tasks, TIMEOUT_S) if answer.error is None]
+        keys = submit_each(self._client, handler, option, count)
         self.figures["refused"] = count - len(keys)
         return keys
 
@@ -159,6 +168,16 @@ CASES: dict[str, tuple[Callable[[BusyDay, int], None], int]] = {
     "purge": (BusyDay.purge, 1_000_000),
     "retries": (BusyDay.retries, 100_000),
 }
+
+
+def fill(client: Client, scale: float) -> None:
+    """Store the results, idempotency keys, dead tasks and delayed tasks of their cases in one cluster."""
+    counts = {name: round(scale * count) for name, (_, count) in CASES.items()}
+    for handler, argument, case in (("send", 1, "results"), ("broken", "never repaired", "dead")):
+        for group in submit_same(client, handler, argument, counts[case]):
+            group.wait(TIMEOUT_S)
+    client.group(submit_each(client, "nothing", "unique", counts["unique"])).wait(TIMEOUT_S)
+    deque(submit_same(client, "nothing", 1, counts["delayed"], delay_s=WEEK_S), 0)
 
 
 def measure(name: str, scale: float, kafka: str, directory: Path) -> dict[str, float]:
