@@ -83,6 +83,8 @@ class TaskFailed(ExecutorError):
     Raised by the future's `result()`. The message has the form `Type: message`; the original exception object stays in
     the worker process. The function is not retried, so submit it again if that is safe.
 
+    This class and its subclasses concern one run, and a client never raises them. A client raises `TaskDead`.
+
     Attributes:
         traceback: The formatted traceback from the worker process, or `None` if there is none.
     """
@@ -144,6 +146,8 @@ class TimeLimitExceeded(BaseException):
 
     It derives from `BaseException`, so `except Exception` does not catch it. Clean up if necessary, and let it
     propagate. If the handler is still running five seconds later, its process is killed.
+
+    The handler's retry policy sees `TaskTimedOut` instead. `WaitTimeout` is unrelated, and concerns a caller's wait.
     """
 
 
@@ -151,7 +155,7 @@ class TaskCancelled(BaseException):
     """Raised inside a handler whose task has been cancelled.
 
     It derives from `BaseException`, so `except Exception` does not catch it. Clean up if necessary, and let it
-    propagate.
+    propagate. A caller that waits for the result receives `WasCancelled` instead.
     """
 
 

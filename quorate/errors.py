@@ -18,15 +18,17 @@ _RELEASED_MODULE = "quorate.cluster.values.errors"
 class QuorateBaseError(Exception):
     """Base class of all errors of clients, nodes, the outbox, the executor and the ledger.
 
-    It does not catch the interrupts that stop a handler, such as `TaskCancelled`, which derive from `BaseException`.
-    See docs/use/errors.md for which exception to catch.
+    It does not catch the interrupts that stop a handler: `TimeLimitExceeded`, `TaskCancelled`, `ShutdownInterrupt` and
+    `AlreadyMarked`. Like `KeyboardInterrupt`, they derive from `BaseException`. Clean up in a `finally` block, or raise
+    them again.
     """
 
 
 class QuorateError(QuorateBaseError):
     """Base class of the errors that clients, nodes and the outbox raise, and of every `Refused`.
 
-    Catch a subclass to decide whether to retry. The message says what failed.
+    Catch a subclass to decide whether to retry. The message says what failed. A handler that uses a client gets these
+    errors like any other caller.
 
     Attributes:
         answers: If `submit_many` raised the error, one `Submitted` per task, in order. Tasks whose `error` is empty were

@@ -55,8 +55,20 @@ class RecordError(QuorateError):
 class TaskDead(QuorateError):
     """The awaited task has no result, because it failed permanently, expired or was cancelled.
 
-    For a failed task, the message is its last error. Fix the cause, then retry the task from the dead-letter queue with
+    A caller of `result` gets this class whatever the handler has raised, and only when no attempt is left. For a failed
+    task, the message is its last error. Fix the cause, then retry the task from the dead-letter queue with
     `quorate dead retry`. Cancellation raises the subclass `WasCancelled`.
+
+    ```python
+    try:
+        total = client.submit("charge", 42).result(timeout_s=60)
+    except WaitTimeout:
+        print("the task has not finished, and is not cancelled")
+    except TaskDead as error:
+        print("declined" if error.was("CardDeclined") else error)
+    ```
+
+    To find out whether the last attempt crashed or timed out, use `error.was(TaskDied)` or `error.was(TaskTimedOut)`.
 
     Attributes:
         classes: The names of the exception class that the handler raised and of its base classes, most specific first.

@@ -1,7 +1,7 @@
 """A node's Prometheus and OpenMetrics metrics.
 
-No state is kept here: each scrape reads the node's existing counters. Per-node metrics can be summed across nodes.
-Cluster-wide metrics say so in their help text; every node reports them, so aggregate them with the maximum.
+No state is kept here: each scrape reads the node's existing counters. `make reference` generates
+docs/reference/metrics.md from the help texts and from the notes of `NodeMetrics`.
 """
 
 from __future__ import annotations
@@ -58,8 +58,11 @@ DISPATCH_COUNTERS = {
         "quorate_copied_forward_tasks",
         "Waiting tasks copied to the end of the log to free disk space.",
     ),
-    "reread_bytes": ("quorate_reread_bytes", "Bytes read from Kafka again because task bodies were not cached."),
-    "broadcasts_dropped": ("quorate_dropped_broadcasts", "Broadcasts dropped because a listener or node was too slow."),
+    "reread_bytes": ("quorate_reread_bytes", "Bytes read from Kafka again. If it grows fast, raise --cache-mb."),
+    "broadcasts_dropped": (
+        "quorate_dropped_broadcasts",
+        "Celery events and control messages dropped because a receiver was too slow.",
+    ),
 }
 CLUSTER = "Cluster-wide: every node reports the same value."
 
@@ -67,7 +70,16 @@ Row = Sequence[Any]  # the values of a sample's labels, and then its own
 
 
 class NodeMetrics:
-    """The metrics of one node, which must have started before they are scraped."""
+    """The metrics of one node, which must have started before they are scraped.
+
+    - A metric is per node unless it is described as cluster-wide. Aggregate per-node counts with `sum`, and
+      cluster-wide metrics with `max`.
+    - In its per-node metrics, a node reports its 200 busiest handlers individually and combines the rest under
+      `(others)`. The cluster-wide metrics cover the 200 handlers with the most tasks.
+    - Only a worker's host reports that worker, so a node has series for at most 200 workers on each port. The host's
+      metrics by handler and by lane include its workers' tasks.
+    - A node also reports the standard metrics of its process, such as `process_resident_memory_bytes`.
+    """
 
     def __init__(self, node: NodeApi, timings: Timings = DEFAULT_TIMINGS) -> None:
         self._registry = CollectorRegistry()
@@ -129,7 +141,7 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
     flush = SummaryMetricFamily("quorate_ledger_flush_seconds", "Time spent flushing the ledger to disk.")
     flush.add_metric([], counters["ledger_flushes"], counters["ledger_flush_us"] / 1_000_000)
     yield flush
-    yield _gauge("quorate_members", "Members of the Raft group.", len(node.peers) + 1)
+    yield _gauge("quorate_members", "Members of the Raft group, as known to this node.", len(node.peers) + 1)
     yield _gauge("quorate_members_connected", "Members connected to this node, including itself.", _connected(node))
     yield _gauge(
         "quorate_tasks_in_doubt", f"Tasks in doubt, which an operator must resolve. {CLUSTER}", counters["in_doubt"]
@@ -145,16 +157,16 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
     )
     for counter, (name, text) in DISPATCH_COUNTERS.items():
         yield CounterMetricFamily(name, text, value=counters.get(counter, 0))
-    yield _gauge("quorate_index_bytes", "Estimated size of this node's task index.", counters.get("index_bytes", 0))
+    yield _gauge("quorate_index_bytes", "Estimated size of the index of queued tasks.", counters.get("index_bytes", 0))
     yield _gauge(
         "quorate_body_cache_bytes",
-        "Estimated size of this node's cache of task bodies.",
+        "Estimated size of the cached arguments, which --cache-mb limits.",
         counters.get("cached_bytes", 0),
     )
     problems = [
         (one.about.lower(), one.action, one.reason, "error" if one.is_wrong else "warning", 1) for one in node.problems
     ]
-    text = "1 while this node has a lasting problem with Kafka or its disk."
+    text = "1 for each lasting problem that this node has with Kafka, its disk or a peer."
     yield _labelled("quorate_problem", text, "about action reason level", problems)
     if node.certificate_ends is not None:
         end = datetime.fromisoformat(node.certificate_ends).timestamp()
@@ -179,7 +191,7 @@ def _worker_metrics(workers: Sequence[WorkerView]) -> Iterator[Metric]:
         return _labelled(name, text, "worker", sums.items(), kind)
 
     yield by_worker("quorate_worker_ready", "1 if this worker takes tasks and can run them.", lambda one: one.ready)
-    yield by_worker("quorate_worker_slots", "Slots of the worker's largest lane.", lambda one: one.slots)
+    yield by_worker("quorate_worker_slots", "Task slots of the worker's largest lane.", lambda one: one.slots)
     yield by_worker("quorate_worker_running_tasks", "Tasks running on the worker.", lambda one: one.running)
     since = "on the worker since it connected to this node."
     yield by_worker(
@@ -211,19 +223,25 @@ def _lane_metrics(view: LanesView, now_ms: int, stale_s: float) -> Iterator[Metr
     if now_ms - view.backlog_ms < stale_s * 1000:
         yield by_lane(
             "quorate_kafka_lag_tasks",
-            f"Unfinished tasks in Kafka, including running ones. {CLUSTER}",
+            "Unfinished tasks in Kafka, including running ones. This is not Kafka's consumer lag. The label `lane` has "
+            "two more values: `delayed`, and `parked` for tasks that are paused, in doubt, claimed by another session "
+            "or without a handler. A delayed task that is cancelled or run early leaves the count within seconds, or "
+            "within about a minute if there are tens of thousands. The leader looks for such tasks only among 100,000 "
+            "delayed records, so a larger count can be too high. While a partition has no owner, the counts can be too "
+            f"high for up to a minute. {CLUSTER}",
             lambda lane: backlog[lane].tasks,
             tuple(backlog),
         )
         yield _gauge(
             "quorate_work_left_seconds",
-            f"Estimated time for one worker to finish the backlog; 0 only when idle. {CLUSTER}",
+            "Estimated time for one worker to finish the tasks of all handlers. A delayed or paused task counts as "
+            f"1 ms, so the value is 0 only when no task is left. {CLUSTER}",
             sum(entry.work_s for entry in view.backlog),
         )
-    # A worker's form is how it runs tasks: "process", "threads" or "loop".
     workers = sorted(Counter(runner.form for runner in view.runners).items())
     memory = [(form, sum(runner.rss_bytes for runner in view.runners if runner.form == form)) for form, _ in workers]
-    yield _labelled("quorate_workers", "Worker processes of this node.", "form", workers)
+    text = "Worker processes of this node, by how they run tasks: `process`, `threads` or `loop`."
+    yield _labelled("quorate_workers", text, "form", workers)
     yield _labelled("quorate_workers_memory_bytes", "Resident memory of the worker processes.", "form", memory)
 
 
@@ -248,7 +266,10 @@ def _queue_metrics(view: QueuesView, now_ms: int, stale_s: float) -> Iterator[Me
         lambda queue: queue.work_s,
     )
     blocked = [(queue.handler, queue.reason, *filter(None, [queue.limit]), 1) for queue in queues if queue.reason]
-    text = f"1 while the reason holds back waiting tasks. {CLUSTER}"
+    text = (
+        "1 while the reason holds back waiting tasks, and otherwise absent. If the reason is a limit that operators can "
+        f"set, the label `limit` names it. See docs/reference/wait-reasons.md. {CLUSTER}"
+    )
     yield _labelled("quorate_queue_blocked", text, "handler reason limit", blocked)
 
 
@@ -260,7 +281,11 @@ def _run_metrics(view: RunsView) -> Iterator[Metric]:
     for counter, text in HANDLER_COUNTERS.items():
         rows = [(one.handler, getattr(one, counter)) for one in view.handlers]
         yield _labelled(f"quorate_tasks_{counter}", text, "handler", rows, CounterMetricFamily)
-    runs = HistogramMetricFamily("quorate_run_duration_seconds", "Duration of runs.", labels=["handler"])
+    runs = HistogramMetricFamily(
+        "quorate_run_duration_seconds",
+        "Duration of runs, which is sampled when there are many short ones.",
+        labels=["handler"],
+    )
     waits = HistogramMetricFamily(
         "quorate_start_latency_seconds",
         "Time from when a task was stored, or became due, until it was sent to a worker.",

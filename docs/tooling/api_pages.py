@@ -102,15 +102,21 @@ def _exceptions() -> str:
 
     def tree(obj: Object, depth: int) -> Iterator[str]:
         assert isinstance(obj, Class)
+        assert obj.docstring is not None
         builtin = f", a subclass of `{obj.bases[0]}`" if depth == 0 else ""
-        yield f"{'  ' * depth}- {_link(obj, public_api()[obj])}{builtin}"
+        summary = markdown.inline(re.split(r"(?<=\.)\s", obj.docstring.value)[0])
+        yield markdown.paragraph(f"{_link(obj, public_api()[obj])}{builtin}: {summary}", f"{'  ' * depth}- ")
         for child in errors:
             if obj in _bases(child):
                 yield from tree(child, depth + 1)
 
     roots = [obj for obj in errors if not _bases(obj)]
-    guide = "The manual says [which exception a caller or a handler catches](../use/errors.md)."
-    blocks = [guide, "## Hierarchy", "A class with two base classes is listed under both."]
+    guide = (
+        "A caller catches the subclasses of `QuorateError`, such as `TaskDead` for a failed task. A handler receives the "
+        "interrupts, which are subclasses of `BaseException`."
+    )
+    owner = next(obj for obj in errors if obj.name == "QuorateBaseError")
+    blocks = [*_text(guide, owner), "## Hierarchy", "A class with two base classes is listed under both."]
     blocks.append("\n".join(line for root in roots for line in tree(root, 0)))
     return markdown.page("Exceptions", [*blocks, *(block for obj in errors for block in _entry(obj))])
 

@@ -54,6 +54,11 @@ def bullets(items: Iterable[str]) -> str:
     return "\n".join(paragraph(item, "- ") for item in items)
 
 
+def list_in(docstring: str) -> str:
+    """Return the list with which a docstring ends."""
+    return bullets(map(inline, docstring.split("\n- ")[1:]))
+
+
 def code(text: str, language: str) -> str:
     """Return a fenced code block."""
     return f"```{language}\n{text}\n```"

@@ -46,6 +46,14 @@ def find(path: str) -> Object | None:
     return target
 
 
+def docstring_of(path: str) -> str:
+    """Return the docstring of a dotted name, which may be private or a member of an enum."""
+    found = find(path)
+    if found is None or found.docstring is None:
+        raise ValueError(f"{path} needs a docstring, because the reference shows it")
+    return found.docstring.value
+
+
 @cache
 def exports(modules: tuple[str, ...]) -> dict[Object, str]:
     """Map each exported object to its import path in the first of the modules that exports it."""

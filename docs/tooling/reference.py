@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from docs.tooling.api_pages import api_pages
 from docs.tooling.cli_page import cli_page
+from docs.tooling.code_pages import http_errors_page, wait_reasons_page
+from docs.tooling.metrics_page import metrics_page
 from docs.tooling.public_api import ROOT
 from docs.tooling.settings_page import settings_page
 
@@ -12,7 +14,14 @@ FOLDER = ROOT / "docs" / "reference"
 
 def pages() -> dict[str, str]:
     """Return the text of each reference page by its file name."""
-    return {**api_pages(), "cli.md": cli_page(), "settings.md": settings_page()}
+    return {
+        **api_pages(),
+        "cli.md": cli_page(),
+        "http-errors.md": http_errors_page(),
+        "metrics.md": metrics_page(),
+        "settings.md": settings_page(),
+        "wait-reasons.md": wait_reasons_page(),
+    }
 
 
 def main() -> None:

@@ -134,7 +134,31 @@ def explain_view(facts: TaskFacts, utc_offset_s: int) -> ExplainView:
 
 
 class _Explainer:
-    """Builds the `(code, sentence)` pairs for one task."""
+    """Builds the `(code, sentence)` pairs for one task. These are the codes, besides those of `Cause`.
+
+    - `delayed`, `retrying`: The task is not due until the time shown.
+    - `overdue`: The task is due, but the node that owns its partition has not taken it from the delay topic yet.
+    - `next`: The task is queued, and no node reports a reason to hold it back.
+    - `between`: The task is on a node, and is waiting for its worker, the ledger or Kafka.
+    - `running`: The task is running. The duration and the process are shown.
+    - `in-doubt`: The task needs an operator's decision. See docs/operate/dead-letter-queue.md#tasks-in-doubt.
+    - `taken-over-soon`: The task was on a node or worker that is gone, and will be taken over.
+    - `cancel-requested`: The task will be cancelled when its run has stopped, or when it has been taken over.
+    - `not-submitted`: The task is not queued in Kafka. It was never submitted, or has just been stored or started.
+    - `deleted`: The task is not queued in Kafka, which has deleted unfinished tasks. See
+      docs/operate/topics.md#deleted-tasks.
+    - `not-found`: The task is waiting, but the backlog was too large to find its record in time.
+    - `done`, `dead`, `cancelled`, `purged`, `expired`: The task has ended.
+    - `advice`: The task is dead. The commands to inspect and retry it are shown.
+    - `retried`: The task is dead, and an operator has retried it under the key shown.
+    - `duplicate`: The key was not used, because its task is a duplicate of the task shown.
+    - `unknown`: The task does not exist, or its outcome was lost with the ledger. See
+      docs/operate/backups.md#recover-from-a-lost-ledger.
+    - `ran-twice`: The task ran to completion more than once.
+    - `lost-attempt`: An attempt has no outcome, because its worker was lost.
+    - `unseen-attempt`: An attempt has no outcome, because its node died or was disconnected.
+    - `failed-before`: An earlier attempt failed, and the task was retried.
+    """
 
     def __init__(self, facts: TaskFacts, utc_offset_s: int) -> None:
         self._facts = facts

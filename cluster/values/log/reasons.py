@@ -26,32 +26,55 @@ class Reach(enum.Enum):
 class Cause(enum.Enum):
     """The kinds of reason, in the order in which they are reported. Nodes exchange the names.
 
+    `make reference` generates docs/reference/wait-reasons.md from the members' docstrings.
+
     Attributes:
         queue_code: The `reason` of a `QueueView`.
         task_code: The `code` of a `WhyView`.
     """
 
     FAILING_WORKERS = "failing-workers", "failing-workers", Reach.NODE
+    """The handler's worker processes exit before they run a task. The error is shown."""
     MEMORY = "memory", "memory", Reach.NODE
+    """The tasks need a node that takes no tasks, because its memory is nearly full."""
     HANDLER_PAUSED = "paused", "handler-paused", Reach.HANDLER
+    """An operator has paused the handler. See docs/operate/limits.md#pause-and-resume."""
     LANE_PAUSED = "paused", "lane-paused", Reach.HANDLER
+    """An operator has paused the lane."""
     TENANT_PAUSED = "paused", "tenant-paused", Reach.TENANT
+    """An operator has paused the tenant."""
     TENANT_LIMIT = "tenant-limit", "tenant-limit", Reach.TENANT
+    """The tenant is at the handler's per-tenant concurrency limit."""
     TENANT_NAMED_LIMIT = "named-limit", "named-limit", Reach.TENANT
+    """A named limit that applies to each tenant is used up for this tenant."""
     PARENTS = "waiting-parents", "waiting-parents", Reach.NODE
+    """The tenant has many running tasks that wait for subtasks, or such a task holds a limit that the queue needs."""
     NAMED_LIMIT = "named-limit", "named-limit", Reach.NODE
+    """A named limit is used up. See docs/use/named-limits.md."""
     ORDER = "order-key", "order", Reach.TASK
+    """An earlier task with the same order key or debounce key has not finished. See docs/use/ordering.md."""
     AFTER = "after", "after", Reach.TASK
+    """The tasks wait for their dependencies. See docs/use/dependencies.md."""
     CHECK = "check", "check", Reach.TASK
+    """The tasks wait for `settle_s`, or for an answer of their check. See docs/use/checks.md."""
     PROBATION = "probation", "probation", Reach.TASK
+    """The tasks wait to run in isolation, because nodes died while they were in flight."""
     BATCH = "batch", "batch", Reach.HANDLER
+    """The tasks wait for their batch to fill. See docs/use/batch-handlers.md."""
     OUTAGE = "outage", "outage", Reach.NODE
+    """The recent calls of the batch handler have all failed, so it is called at a low rate."""
     CONCURRENCY_LIMIT = "concurrency-limit", "handler-limit", Reach.NODE
+    """The handler is at `max_running`, at a limit per node or for the cluster, or at its adaptive limit."""
     RATE_LIMIT = "rate-limit", "handler-limit", Reach.NODE
+    """The handler is at `max_rate`, or at a rate limit that an operator has set."""
     BUSY = "busy", "lane-full", Reach.NODE
+    """The tasks wait for a free worker. A queue has this reason only after three seconds."""
     NO_QUORUM = "no-quorum", "no-majority", Reach.ABSENT
+    """No task can be claimed or marked as executed, because the nodes cannot reach a quorum."""
     NO_WORKER = "no-worker", "no-worker", Reach.ABSENT
+    """Only drained nodes have the handler, or no worker that has it is connected."""
     NO_HANDLER = "no-worker", "no-handler", Reach.ABSENT
+    """No node or worker has the handler. See docs/operate/deploying-handlers.md#renamed-and-removed-handlers."""
 
     def __init__(self, queue_code: str, task_code: str, reach: Reach) -> None:
         self.queue_code = queue_code

@@ -105,7 +105,8 @@ class WhyView:
     """One reason for a task's state.
 
     Attributes:
-        code: A stable identifier for programs, such as `"handler-paused"`.
+        code: A stable identifier for programs, such as `"handler-paused"`. The values are listed in
+            docs/reference/wait-reasons.md.
         sentence: An explanation for people. Its wording may change.
     """
 

@@ -20,11 +20,8 @@ class QueueView:
         running: Tasks that a worker is running.
         in_doubt: Tasks that await an operator's decision.
         since_ms: Since when the oldest task has been waiting, in milliseconds since the Unix epoch, or 0.
-        reason: Why the waiting tasks do not start, as the nodes have recorded it: `"paused"`, `"no-worker"`,
-            `"failing-workers"`, `"memory"`, `"no-quorum"`, `"concurrency-limit"`, `"rate-limit"`, `"tenant-limit"`,
-            `"named-limit"`, `"order-key"`, `"after"`,
-            `"waiting-parents"`, `"batch"`, `"check"`, `"probation"`, `"outage"` or `"busy"`.
-            Empty if nothing holds them back.
+        reason: Why the waiting tasks do not start, such as `"paused"`. Empty if nothing holds them back. The
+            values are listed in docs/reference/wait-reasons.md.
         detail: The reason as a sentence for people. Its wording may change.
         work_s: The estimated total run time of the running tasks, and of the waiting tasks unless they are paused.
         limit: The limit that holds them back, as `Client.set_limit` names it, such as `"limit:llm-tokens"`. Empty if

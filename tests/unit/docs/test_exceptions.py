@@ -1,17 +1,15 @@
-"""The public exceptions have one root, and one table in the manual says where each of them is caught."""
+"""The public exceptions have one root, and only a handler's interrupts escape `except Exception`."""
 
 from __future__ import annotations
 
 import copy
 import pickle
-import re
 from importlib import import_module
 from pkgutil import iter_modules
 
 import pytest
 
 import quorate
-from docs.tooling.public_api import ROOT, is_exception, public_api
 from quorate import QuorateError, WaitTimeout
 
 INTERRUPTS = {"AlreadyMarked", "ShutdownInterrupt", "TaskCancelled", "TimeLimitExceeded"}
@@ -49,10 +47,3 @@ def test_a_wait_timeout_is_a_timeout_error_that_keeps_its_message() -> None:
         assert isinstance(each, TimeoutError)
         assert isinstance(each, QuorateError)
         assert (type(each), str(each), each.args, each.answers) == (WaitTimeout, "too late", ("too late",), ())
-
-
-def test_the_table_lists_every_exception_of_the_reference_once() -> None:
-    page = (ROOT / "docs/use/errors.md").read_text(encoding="utf-8")
-    listed = re.findall(r"^\| `([\w.]+)` \|", page, re.MULTILINE)
-    documented = [path for one, path in public_api().items() if is_exception(one) and not path.endswith("Warning")]
-    assert sorted(f"quorate.{name}" for name in listed) == sorted(documented)

@@ -101,6 +101,12 @@ def test_every_environment_variable_in_the_source_is_listed(generated: dict[str,
     assert set(re.findall(r'"(QUORATE_[A-Z_]+)"', source)) - listed == {"QUORATE_CELERY_ALIAS"}  # only refused
 
 
+def test_every_code_that_explain_returns_is_listed(generated: dict[str, str]) -> None:
+    source = (ROOT / "cluster/node/task_status/reason_sentences.py").read_text(encoding="utf-8")
+    codes = set(re.findall(r'(?:yield|return|\[)\s*\(?\s*"([a-z-]+)",', source))
+    assert {"between", "done", "ran-twice"} <= codes <= set(re.findall(r"`([a-z-]+)`", generated["wait-reasons.md"]))
+
+
 def test_the_pages_contain_nothing_from_this_machine(generated: dict[str, str]) -> None:
     assert [name for name, text in generated.items() if str(ROOT) in text or re.search(r" at 0x\w+>", text)] == []
 

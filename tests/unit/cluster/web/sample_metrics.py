@@ -1,4 +1,4 @@
-"""A scrape of the metrics of a sample node, in which every metric has a value."""
+"""A scrape of the metrics of a sample node, in which every metric has a value. `make reference` documents it."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import time
 from types import SimpleNamespace
 from typing import Any
 
+from prometheus_client.metrics_core import Metric
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
@@ -100,13 +101,17 @@ def queues(counted_ms: int) -> QueuesView:
     return QueuesView(queues=(QueueView(handler="idle"), mail), is_complete=True, counted_ms=counted_ms)
 
 
-def scraped(view: LanesView) -> dict[str, list[Sample]]:
+def families(view: LanesView) -> list[Metric]:
     answers: Any = SimpleNamespace(view=lambda: NODE, lanes=lambda with_reasons: view, runs=lambda after_ms: runs())
     answers.queues = lambda: queues(view.backlog_ms)
     text, content_type = NodeMetrics(answers).text(OPEN_METRICS)
     assert content_type.startswith("application/openmetrics-text")
+    return list(text_string_to_metric_families(text.decode()))  # type: ignore[no-untyped-call]
+
+
+def scraped(view: LanesView) -> dict[str, list[Sample]]:
     found: dict[str, list[Sample]] = {}
-    for family in text_string_to_metric_families(text.decode()):
+    for family in families(view):
         for sample in family.samples:
             found.setdefault(sample.name, []).append(sample)
     return found

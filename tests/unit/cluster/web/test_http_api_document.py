@@ -52,10 +52,6 @@ def test_the_document_has_every_task_option() -> None:
     assert set(DOCUMENT["components"]["schemas"]["NewTask"]["properties"]) == {*FIELDS, "key"}
 
 
-def test_the_manual_has_every_error_code() -> None:
-    assert "".join(f"| {one.status} | `{code}` | {one.meaning} |\n" for code, one in responses.ERRORS.items()) in MANUAL
-
-
 def test_every_state_is_documented_and_keys_are_strings() -> None:
     for state in TaskState:
         status = TaskStatus(key=KEY, state=state)

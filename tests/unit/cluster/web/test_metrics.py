@@ -61,12 +61,6 @@ def test_the_dashboard_shows_the_queue_of_each_handler() -> None:
     assert {f"quorate_queue_{name}" for name in queue_metrics} <= set(named_in(MONITORING / "grafana.json"))
 
 
-def test_the_docs_name_each_metric() -> None:
-    told = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in named_in(MANUAL)}
-    there = {re.sub(r"_(total|bucket|count|sum|info|created)$", "", name) for name in scraped(lanes(left=1))}
-    assert told == {name for name in there if name.startswith("quorate_")}
-
-
 def promtool(*words: str) -> None:
     if shutil.which("promtool") is None:
         pytest.skip("promtool is not here: it comes with Prometheus")
