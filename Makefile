@@ -134,7 +134,7 @@ chaos: $(VENV)/.installed
 matrix: $(VENV)/.installed
 	@$(BIN)/python -m tests.matrix $(ARGS)
 
-# Run the contract tests on every kind of runner and update the table in docs/use/languages.md.
+# Run the contract tests on every kind of runner and update the table in tests/contracts/runners/README.md.
 contract: $(VENV)/.installed
 	@$(BIN)/python -m tests.contracts.runners $(ARGS)
 

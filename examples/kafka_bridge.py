@@ -1,4 +1,4 @@
-"""Submit one task for each record of a Kafka topic, in order per record key. See docs/use/kafka-topics.md.
+"""Submit one task for each record of a Kafka topic, in order per record key. See examples/README.md.
 
 Usage: python kafka_bridge.py TOPIC HANDLER bootstrap.servers=HOST:PORT [CONSUMER_PROPERTY=VALUE ...]
 The nodes must load this module too, and $QUORATE_API has their addresses.

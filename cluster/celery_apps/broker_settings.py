@@ -1,4 +1,4 @@
-"""Checks the settings that an application has kept from Redis or RabbitMQ. `docs/use/celery.md` has the same table."""
+"""Checks the settings that an application has kept from Redis or RabbitMQ. `README.md` lists them."""
 
 from __future__ import annotations
 

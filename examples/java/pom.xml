@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- A Java handler that uses Lucene. How it is built and given to a node: docs/use/languages.md -->
+<!-- A Java handler that uses Lucene. How it is built and given to a node: README.md -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>shop</groupId>

@@ -1,7 +1,7 @@
 """A job that stops at its first failure: validate JSON files, and cancel the other parts if one file is invalid.
 
 Usage: quorate submit validate_files --args '[["/shared/a.json", "/shared/b.json"], "/shared/verdict"]'.
-See docs/use/job-recipes.md.
+See examples/jobs/README.md.
 """
 
 import json

@@ -1,7 +1,7 @@
 """A job with data above the size limit: sort the lines of a text, and then count the distinct ones.
 
 The tasks pass references, and the data is in a folder that all nodes share. To use an object store, replace `put`,
-`get` and `delete_data`. Call `submit_text` from your program. See docs/use/job-recipes.md.
+`get` and `delete_data`. Call `submit_text` from your program. See examples/jobs/README.md.
 """
 
 import shutil

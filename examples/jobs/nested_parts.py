@@ -1,6 +1,6 @@
 """A job whose parts add more parts: compress each file in a tree of folders, and then write a manifest.
 
-Usage: quorate submit compress_tree --args '["/shared/logs"]'. See docs/use/job-recipes.md.
+Usage: quorate submit compress_tree --args '["/shared/logs"]'. See examples/jobs/README.md.
 """
 
 import gzip

@@ -5,7 +5,7 @@ to `dict`. It is used for a task's arguments, which must arrive as the caller pa
 
 `nearest_value` also makes lossy conversions: a dataclass becomes a dict, and a `Path` a string. It is used for return
 values, because the task has already done its work and should not fail over a type. `typed_values/` also uses it for
-arguments whose types it restores later. `docs/use/handlers.md` lists the conversions.
+arguments whose types it restores later. `docs/use/typed-arguments.md` lists the conversions.
 """
 
 from __future__ import annotations

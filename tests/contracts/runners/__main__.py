@@ -1,4 +1,4 @@
-"""Plays the contract on every runner that this machine has, and writes the table in docs/use/languages.md: `make contract`."""
+"""Plays the contract on every runner that this machine has, and writes the table in README.md: `make contract`."""
 
 from __future__ import annotations
 

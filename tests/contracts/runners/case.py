@@ -1,7 +1,7 @@
 """One case of the contract that every runner keeps: a sentence, and what proves it.
 
 The cases stand in `values.py`, `endings.py`, `interruptions.py`, `service.py` and `http_troubles.py`; their order here is their order in
-docs/use/languages.md.
+README.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the contract's results look like in docs/use/languages.md, between two marks; what stands around them is written by hand.
+"""What the contract's results look like in README.md, between two marks; what stands around them is written by hand.
 
 `python -m tests.contracts.runners` plays the contract and writes the table.
 """
@@ -12,7 +12,7 @@ from typing import Final
 from tests.contracts.runners.case import Case
 from tests.contracts.runners.runner import Runner
 
-PAGE: Final = Path(__file__).parents[3] / "docs" / "use" / "languages.md"
+PAGE: Final = Path(__file__).with_name("README.md")
 BEGIN: Final = "<!-- the contract: written by `make contract` -->\n"
 END: Final = "<!-- the end of the contract -->\n"
 KEPT, BROKEN, NOT_PLAYED = "✓", "**broken**", "?"

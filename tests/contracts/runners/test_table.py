@@ -1,4 +1,4 @@
-"""The table in docs/use/languages.md shows the contract as it is now."""
+"""The table in README.md shows the contract as it is now."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The recipes in `docs/use/runs.md` work as written."""
+"""The recipes in `examples/README.md` work as written."""
 
 import re
 import sqlite3
@@ -11,7 +11,7 @@ from prometheus_client.multiprocess import MultiProcessCollector
 from quorate.executor import Status
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 
-PAGE = Path(__file__).parents[3] / "docs/use/runs.md"
+PAGE = Path(__file__).parents[3] / "examples/README.md"
 HANDLERS = """
 from sqlalchemy import text
 
@@ -35,7 +35,7 @@ def debug():
 
 @pytest.fixture
 def harness(tmp_path, monkeypatch):
-    sessions, metrics, _ = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    _, sessions, metrics, _ = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
     (tmp_path / "recipes.py").write_text(sessions + metrics + HANDLERS)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setenv("DATABASE_URL", f"sqlite:///{tmp_path}/shop.sqlite")

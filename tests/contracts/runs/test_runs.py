@@ -1,4 +1,4 @@
-"""Every rule of `docs/use/runs.md` against every form of handler."""
+"""Every rule for a run in `docs/use/handlers.md` against every form of handler."""
 
 import threading
 from contextlib import contextmanager

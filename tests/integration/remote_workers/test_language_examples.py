@@ -1,4 +1,4 @@
-"""The examples in Java and C are built as docs/use/languages.md says, and run."""
+"""The examples in Java and C are built as their README files say, and run."""
 
 from __future__ import annotations
 

@@ -235,7 +235,7 @@ def test_waiting_requests_are_bounded_and_do_not_block_other_operations(api: Api
 
 
 def test_grpc_and_the_submit_port_take_the_documented_layout_and_refuse_others(node: WebNode) -> None:
-    documented = re.findall(r"\| `(92 [0-9a-f ]+)` \|", (DOCS / "use/http-api.md").read_text())
+    documented = re.findall(r"\| `(92 [0-9a-f ]+)` \|", (DOCS.parent / "cluster/rpc/README.md").read_text())
     assert list(map(bytes.fromhex, documented)) == [encode_arguments([], {}), encode_arguments([2], {"b": "x"})]
     cases = [
         (msgpack.packb([[2], {"b": 3}]), ""),

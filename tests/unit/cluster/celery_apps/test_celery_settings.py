@@ -16,7 +16,7 @@ from quorate import SettingsError
 from quorate.cluster.celery_apps.broker_settings import ALTERNATIVES, HARMLESS_OPTIONS, HONORED_OPTIONS, check_queues
 from quorate.cluster.celery_apps.transport import Channel
 
-MANUAL = Path(__file__).parents[4] / "docs/use/celery.md"
+PAGES = [Path(__file__).parents[4] / page for page in ("docs/use/celery.md", "cluster/celery_apps/README.md")]
 
 
 def broker(url="quorate://a:1", **settings):
@@ -24,7 +24,7 @@ def broker(url="quorate://a:1", **settings):
 
 
 def test_the_manual_and_the_code_know_every_setting():
-    named = set(re.findall(r"`([\w*-]+)`", MANUAL.read_text()))
+    named = set(re.findall(r"`([\w*-]+)`", " ".join(page.read_text() for page in PAGES)))
     families = tuple(name.rstrip("*") for name in named if name.endswith("_*"))
     assert set(redis.SentinelChannel.from_transport_options) <= HONORED_OPTIONS | HARMLESS_OPTIONS
     settings = {f"broker_{name}" for name in NAMESPACES["broker"]}

@@ -1,4 +1,4 @@
-"""What becomes of values on their way: the table in `docs/use/handlers.md` says what really happens."""
+"""What becomes of values on their way: the table in `docs/use/typed-arguments.md` says what really happens."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorate.executor import PayloadError, decode_value, encode_arguments, encod
 from quorate.executor.values.encoding.payload import decode_call
 from quorate.executor.values.typed_values.conversion import convert
 
-PAGE = Path(__file__).parents[4] / "docs/use/handlers.md"
+PAGE = Path(__file__).parents[4] / "docs/use/typed-arguments.md"
 
 
 class Colour(enum.Enum):
