@@ -24,8 +24,8 @@ CONTROLLERS = (
 
 
 def commands_of(page, heading):
-    """Return the commands in the shell blocks of a section of the manual."""
-    text = (ROOT / "docs/operate" / page).read_text()
+    """Return the commands in the shell blocks of a section. `page` is relative to the repository."""
+    text = (ROOT / page).read_text()
     [section] = re.findall(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##|\Z)", text, re.MULTILINE | re.DOTALL)
     blocks = re.findall(r"^ *```sh\n(.*?)^ *```", section, re.MULTILINE | re.DOTALL)
     return [line.strip() for block in blocks for line in block.replace("\\\n", " ").splitlines()]

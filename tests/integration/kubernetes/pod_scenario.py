@@ -197,7 +197,7 @@ def submitting_through_an_outage(release):
 
 
 def install(release):
-    build, *commands = commands_of("deployment.md", "Kubernetes")
+    build, *commands = commands_of("docs/operate/kubernetes.md", "Install the chart")
     assert build.startswith("docker build")
     assert len(commands) <= 4
     assert [release.run(command) for command in commands][-1].strip() == "5"
@@ -270,10 +270,10 @@ def upgrade_to_a_broken_image_and_back(release, client):
 def back_up_and_restore(release, load):
     release.run("kubectl exec quorate-0 -- quorate pause handler:version")
     queued = load.client.submit("version")
-    for command in commands_of("kubernetes.md", "Backups"):
+    for command in commands_of("docs/operate/kubernetes.md", "Backups"):
         release.run(command)
     with submitting_through_an_outage(release):
-        for command in commands_of("kubernetes.md", "Restore a backup"):
+        for command in commands_of("docs/operate/kubernetes.md", "Restore a backup"):
             release.run(command)
     with release.client() as client:
         assert [member.without_vote for member in client.members()] == [False] * 3

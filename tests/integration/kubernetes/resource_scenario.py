@@ -18,7 +18,7 @@ CHART, EVERYTHING = "examples/deploy/chart", "tests/integration/kubernetes/every
 
 def apply_the_plain_manifest(kube, folder):
     folder.mkdir()
-    for command in commands_of("kubernetes.md", "Without Helm"):
+    for command in commands_of("examples/deploy/chart/README.md", "Without Helm"):
         kube.run(command, cwd=folder)
     node = "quorate-2.quorate.shop.svc:7000"
     assert certificate_end(TlsFiles.of_node(folder, node), node)
