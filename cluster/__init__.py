@@ -7,7 +7,8 @@ with Client("10.0.0.1:7001,10.0.0.2:7001") as client:
     print(client.submit("add", 2, 3).result())
 ```
 
-The modules use the terms of `consensus` and `executor`, and docs/glossary.md has them all. The most common are:
+The modules use the terms of `consensus` and `executor`, and docs/glossary.md and docs/develop/terms.md have them all.
+The most common are:
 
 - A *key* is a task's integer ID. A *unique value* (an idempotency key) and an *order key* are unrelated to it: the
   submitter chooses them, to deduplicate tasks or to run them one at a time.

@@ -13,36 +13,30 @@ extensions = ["myst_parser", "docs.tooling.site"]
 
 root_doc = "docs/index"
 source_suffix = {".md": "markdown"}
-include_patterns = ["*.md", "docs/**.md", "bench/README.md"]
+FOLDERS_WITH_READMES = ("examples", "cluster", "executor", "consensus")
+include_patterns = ["*.md", "docs/**.md", "bench/README.md", "tests/contracts/runners/README.md"]
+include_patterns += [f"{folder}/**README.md" for folder in FOLDERS_WITH_READMES]
 exclude_patterns = [".*", "build", "dist", "quorate"]
 
 # The sidebar: parent page -> caption -> child pages, relative to the parent. A page that is missing here fails the build.
 navigation = {
     "docs/index": {
-        "Getting started": ["Overview </README>", "install", "tutorial", "comparison", "glossary"],
+        "Getting started": ["Overview </README>", "install", "tutorial", "comparison", "untested", "glossary"],
         "Using Quorate": [
             "use/handlers",
-            "use/runs",
             "use/typed-arguments",
             "use/batch-handlers",
-            "use/models",
             "use/submitting",
             "use/search",
             "use/task-logs",
             "use/guarantees",
             "use/checks",
             "use/retries",
-            "use/errors",
-            "use/deduplication",
-            "use/ordering",
+            "use/ordering-and-deduplication",
             "use/dependencies",
-            "use/job-recipes",
-            "use/debouncing",
-            "use/named-limits",
             "use/delays-and-schedules",
             "use/cancellation",
             "use/outbox",
-            "use/kafka-topics",
             "use/testing",
             "use/celery",
             "use/django-tasks",
@@ -56,16 +50,13 @@ navigation = {
             "operate/sizing",
             "operate/nodes",
             "operate/workers",
-            "operate/deployment",
             "operate/kubernetes",
             "operate/membership",
             "operate/authentication",
             "operate/kafka",
-            "operate/topics",
             "operate/upgrades",
             "operate/backups",
             "operate/deploying-handlers",
-            "operate/queues",
             "operate/limits",
             "operate/dead-letter-queue",
             "operate/web-ui",
@@ -79,23 +70,31 @@ navigation = {
             "reference/exceptions",
             "reference/cli",
             "reference/settings",
-            "use/celery-imitation",
+            "reference/metrics",
+            "reference/wait-reasons",
+            "reference/http-errors",
             "/CHANGELOG",
         ],
-        "Developing Quorate": [
+        "Examples and components": [f"/{folder}/**README" for folder in FOLDERS_WITH_READMES],
+        "For contributors": ["develop/index"],
+    },
+    "docs/develop/index": {
+        "": [
             "/CONTRIBUTING",
-            "develop/architecture",
-            "develop/life-of-a-task",
-            "develop/dispatch",
-            "develop/scheduling",
-            "develop/consensus",
-            "develop/extending",
-            "decisions/README",
-            "develop/failure-matrix",
-            "develop/chaos",
-            "develop/figures",
+            "architecture",
+            "terms",
+            "extending",
+            "life-of-a-task",
+            "dispatch",
+            "scheduling",
+            "consensus",
+            "/docs/decisions/README",
+            "failure-matrix",
+            "/tests/contracts/runners/README",
+            "chaos",
+            "figures",
             "/bench/README",
-        ],
+        ]
     },
     "docs/reference/python-api": {"": ["api-*"]},
     "docs/decisions/README": {"": ["0*"]},

@@ -59,15 +59,6 @@ class TaskDead(QuorateError):
     task, the message is its last error. Fix the cause, then retry the task from the dead-letter queue with
     `quorate dead retry`. Cancellation raises the subclass `WasCancelled`.
 
-    ```python
-    try:
-        total = client.submit("charge", 42).result(timeout_s=60)
-    except WaitTimeout:
-        print("the task has not finished, and is not cancelled")
-    except TaskDead as error:
-        print("declined" if error.was("CardDeclined") else error)
-    ```
-
     To find out whether the last attempt crashed or timed out, use `error.was(TaskDied)` or `error.was(TaskTimedOut)`.
 
     Attributes:

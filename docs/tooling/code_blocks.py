@@ -18,6 +18,7 @@ from pathlib import Path
 import quorate
 
 ROOT = Path(__file__).parents[2]
+FOLDERS_WITH_READMES = ("cluster", "consensus", "examples", "executor")
 BLOCK = re.compile(r"^ *```python\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 CONVENTIONS = {
     "client": "import quorate; client: quorate.Client",
@@ -69,7 +70,8 @@ def write(folder: Path) -> None:
     """Replace `folder` with the modules of all hand-written pages."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md")):
+    beside_code = [page for name in FOLDERS_WITH_READMES for page in (ROOT / name).rglob("README.md")]
+    for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *beside_code):
         if page.parent.name != "reference":
             for module, source in modules(str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")):
                 (folder / f"{module}.py").write_text(source, encoding="utf-8")

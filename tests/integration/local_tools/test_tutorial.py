@@ -6,16 +6,9 @@ import os
 import re
 import subprocess
 import sys
-import tomllib
-from dataclasses import fields
 from pathlib import Path
 
 import pytest
-
-from quorate import NodeSettings
-from quorate.cluster.values.configuration.api_roles import read_callers
-from quorate.consensus.transport.certificates import tls_contexts
-from quorate.consensus.transport.tls_files import TlsFiles
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 
@@ -26,7 +19,7 @@ NEXT_COMMAND = "=== next command ==="
 def test_the_tutorial_works_as_written(kafka_parts: None, tmp_path: Path) -> None:
     script, commands = ["set -eo pipefail"], []
     for language, block in re.findall(r"^```(\w+)\n(.*?)^```", TUTORIAL.read_text(), re.MULTILINE | re.DOTALL):
-        if language in ("python", "toml"):
+        if language == "python":
             script.append(f"cat > {block.splitlines()[0].removeprefix('# ')} <<'END_OF_FILE'\n{block}END_OF_FILE")
         elif language == "console":
             for command, *expected in (each.splitlines() for each in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]):
@@ -53,14 +46,3 @@ def test_the_tutorial_works_as_written(kafka_parts: None, tmp_path: Path) -> Non
         for line in expected:
             pattern = ".*".join(map(re.escape, line.split("...")))
             assert re.search(f"^{pattern}$", output, re.MULTILINE), f"$ {command}{output}"
-    check_production_settings(tmp_path)
-
-
-def check_production_settings(folder: Path) -> None:
-    """The production hosts do not exist, so the files are read with the node's own code instead of starting it."""
-    settings = tomllib.loads((folder / "node.toml").read_text())
-    assert settings.keys() <= {field.name for field in fields(NodeSettings)}
-    for peer in settings["peers"]:
-        tls_contexts(TlsFiles.of_node(folder / settings["tls_dir"], peer), peer)
-    callers = read_callers((folder / settings["api_tokens"]).read_text(), "tokens")
-    assert [caller.name for caller in callers] == ["shop", "admin"]

@@ -19,9 +19,13 @@ def unlinked_pages(index: Path, folder: Path) -> list[str]:
     return sorted(str(page.relative_to(DOCS)) for page in pages - linked)
 
 
-@pytest.mark.parametrize("folder", ["use", "operate", "develop"])
+@pytest.mark.parametrize("folder", ["use", "operate"])
 def test_the_index_links_every_guide(folder: str) -> None:
     assert unlinked_pages(DOCS / "index.md", DOCS / folder) == []
+
+
+def test_the_contributors_guide_links_all_its_pages() -> None:
+    assert unlinked_pages(DOCS / "develop" / "index.md", DOCS / "develop") == []
 
 
 def test_the_index_of_decisions_links_every_record() -> None:
