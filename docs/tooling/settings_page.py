@@ -24,7 +24,7 @@ VARIABLES = {
     "QUORATE_OWN_<NAME>": "Set by a node for its workers, so that a `Client()` in a handler reaches that node.",
     "QUORATE_IS_CHECKING": "Set by `quorate node --check` for the workers in which it loads the handlers.",
     "QUORATE_INIT": "With `1`, the command runs under an init process of its own, as it does when it is PID 1. "
-    "See [deployment](../operate/deployment.md#requirements-on-every-platform).",
+    "See [deployment](../operate/nodes.md#run-under-systemd-or-docker).",
     "QUORATE_CACHE": "Directory for the downloads of the development broker. Default: `~/.cache/quorate`.",
 }
 

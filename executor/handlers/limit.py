@@ -23,7 +23,7 @@ class Limit:
     """A named concurrency limit or rate limit. All handlers that declare the same name share it.
 
     This is the general way to limit tasks. The handler options `max_running` and `max_rate` are shorthands for one
-    handler on each node, and `quorate limit set` overrides or adds limits at run time. See docs/use/named-limits.md.
+    handler on each node, and `quorate limit set` overrides or adds limits at run time. See docs/operate/limits.md.
 
     ```python
     TOKENS = Limit("llm-tokens", rate=90_000, per="minute", weighted=True)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tests.dispatch.world import World
 
 PER_TENANT = Limit("tenant", concurrency=TENANT_LIMIT, scope="tenant")  # the operator's `tenant:` limit on LIMITED
-UNUSED_SHARE = 0.07  # of a rate's period, as docs/use/named-limits.md states
+UNUSED_SHARE = 0.07  # of a rate's period, as docs/operate/limits.md states
 
 
 class Subject(NamedTuple):

@@ -83,6 +83,11 @@ def documented(modules: Iterable[str] = (*MODULES, *PACKAGES, *OTHER_MODULES)) -
     pages = [
         page for page in (ROOT / "docs").rglob("*.md") if {"develop", "decisions", "upgrades.md"}.isdisjoint(page.parts)
     ]
+    pages += [
+        page
+        for folder in ("cluster", "consensus", "executor", "examples")
+        for page in (ROOT / folder).rglob("README.md")
+    ]
     words = set(WORD.findall(" ".join(page.read_text() for page in pages)))
     found: Names = {}
     for owner, names in other_names().items():

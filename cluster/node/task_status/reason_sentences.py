@@ -146,7 +146,7 @@ class _Explainer:
     - `cancel-requested`: The task will be cancelled when its run has stopped, or when it has been taken over.
     - `not-submitted`: The task is not queued in Kafka. It was never submitted, or has just been stored or started.
     - `deleted`: The task is not queued in Kafka, which has deleted unfinished tasks. See
-      docs/operate/topics.md#deleted-tasks.
+      docs/operate/kafka.md#deleted-tasks.
     - `not-found`: The task is waiting, but the backlog was too large to find its record in time.
     - `done`, `dead`, `cancelled`, `purged`, `expired`: The task has ended.
     - `advice`: The task is dead. The commands to inspect and retry it are shown.

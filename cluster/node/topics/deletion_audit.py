@@ -45,9 +45,7 @@ REQUEST_TIMEOUT_S = 5.0
 FIRST_TRIES = 2
 IDENTITY_POLL_S = 0.05
 DELETIONS_MAX = 10_000  # in memory; the oldest are dropped
-ADVICE = (
-    "check the topics' retention with `quorate topics`, and submit the lost tasks again; see docs/operate/topics.md"
-)
+ADVICE = "check the topics' retention with `quorate topics`, and submit the lost tasks again; see docs/operate/kafka.md"
 
 _log = logging.getLogger(__name__)
 

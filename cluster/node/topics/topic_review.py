@@ -64,7 +64,7 @@ class TopicReview:
         admin, metadata = connect(self._kafka, REQUEST_TIMEOUT_S, topics)
         replicas = {name: replication_factor_of(one) for name, one in metadata.topics.items() if one.partitions}
         if fewer := [topic for topic, count in replicas.items() if count < self._replicas.get(topic, 0)]:
-            _log.warning("topics_have_fewer_replicas topics=%s: see docs/operate/topics.md", ",".join(fewer))
+            _log.warning("topics_have_fewer_replicas topics=%s: see docs/operate/kafka.md", ",".join(fewer))
         self._replicas = replicas
         present, failures = read_settings(admin, replicas, REQUEST_TIMEOUT_S)
         results_ms = int((ttl_s + slack_s(ttl_s)) * 1000)

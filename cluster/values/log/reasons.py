@@ -50,9 +50,9 @@ class Cause(enum.Enum):
     PARENTS = "waiting-parents", "waiting-parents", Reach.NODE
     """The tenant has many running tasks that wait for subtasks, or such a task holds a limit that the queue needs."""
     NAMED_LIMIT = "named-limit", "named-limit", Reach.NODE
-    """A named limit is used up. See docs/use/named-limits.md."""
+    """A named limit is used up. See docs/operate/limits.md."""
     ORDER = "order-key", "order", Reach.TASK
-    """An earlier task with the same order key or debounce key has not finished. See docs/use/ordering.md."""
+    """An earlier task with the same order key or debounce key has not finished. See docs/use/ordering-and-deduplication.md."""
     AFTER = "after", "after", Reach.TASK
     """The tasks wait for their dependencies. See docs/use/dependencies.md."""
     CHECK = "check", "check", Reach.TASK
