@@ -9,6 +9,13 @@ PORT_MAX = 65_535
 
 def listen(address: str) -> socket.socket:
     """Listen on `host:port`, or raise `OSError`. `[::]` means IPv4 and IPv6, or IPv4 alone if the kernel lacks IPv6."""
+    listener = _bound(address)
+    # Connections inherit this. Without it, the body of a response waits 40 ms for the client to acknowledge its header.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listener
+
+
+def _bound(address: str) -> socket.socket:
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     if not 0 <= int(port) <= PORT_MAX:  # `create_server` would raise the same, but leak its socket

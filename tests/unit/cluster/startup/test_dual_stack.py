@@ -9,6 +9,7 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.server.api_server import ApiServer
+from quorate.cluster.server.listening import listen
 from quorate.cluster.web.web_server import WebServer
 from quorate.consensus.transport.listener import Listener
 from quorate.executor.internal_api import is_loopback
@@ -49,3 +50,12 @@ def test_without_ipv6_the_wildcard_falls_back_to_ipv4(monkeypatch: pytest.Monkey
 def test_an_ipv4_mapped_address_is_loopback_if_its_ipv4_address_is() -> None:
     assert is_loopback("[::ffff:127.0.0.1]:1")
     assert not is_loopback("[::ffff:10.0.0.1]:1")
+
+
+def test_accepted_connections_send_small_writes_immediately():
+    with (
+        listen("127.0.0.1:0") as listener,
+        socket.create_connection(listener.getsockname()),
+        listener.accept()[0] as one,
+    ):
+        assert one.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
