@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import astuple, replace
 
@@ -12,11 +12,12 @@ from quorate.cluster.node.descriptions import describe, describe_dead, describe_
 from quorate.cluster.node.history.history_search import LATE_MS
 from quorate.cluster.node.queues.unfinished_pages import state_until_due
 from quorate.cluster.node.retries.retry_record import history_of, last_traceback
+from quorate.cluster.node.search.batch_texts import described_arguments, envelopes_in
 from quorate.cluster.node.task_status.claim_status import STATES
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
-from quorate.cluster.values.formats.envelope import Envelope
-from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, RunState, decode_block
+from quorate.cluster.values.formats.envelope import KEY_MAX, Envelope, encode_key
+from quorate.cluster.values.formats.history_block import NOT_FINAL, EndedRun, HistoryBlock, decode_block
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.task import TaskDescription, TaskState
 from quorate.cluster.values.views import FoundTask, SearchPage, TaskQuery
@@ -27,7 +28,6 @@ QUERY_CHARACTERS_MAX = 4000
 FINISHED = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
 UNFINISHED = (TaskState.WAITING, TaskState.DELAYED, TaskState.RUNNING, TaskState.RETRYING, TaskState.IN_DOUBT)
 _STATE_NAMES = [state.value for state in (*UNFINISHED, *FINISHED)]
-_NOT_FINAL = (RunState.FAILED, RunState.LOST, RunState.IN_DOUBT)
 
 
 def _comparable(text: str) -> str:
@@ -37,6 +37,10 @@ def _comparable(text: str) -> str:
 def _unescaped_parts(word: str) -> list[str]:
     """Return the parts of a word between the characters that the description of a string may escape, as `repr` does."""
     return "".join(each if each.isprintable() and each not in "\\'" else "\n" for each in word).split("\n")
+
+
+def _is_key(word: str, keys: Sequence[bytes]) -> bool:
+    return word.isascii() and word.isdigit() and int(word) <= KEY_MAX and encode_key(int(word)) in keys
 
 
 class Matches:
@@ -93,6 +97,18 @@ class Matches:
             tasks=tuple(tasks), cursor=cursor, back_to_ms=self.back_to_ms, left_out=self.left_out, is_kept=is_kept
         )
 
+    def may_match_any(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
+        """Return whether a batch of task records or delayed records has every text of the query somewhere."""
+        query, data = self._query, b"".join(values)
+        stored = _comparable(data.decode(errors="replace")).casefold()
+        texts = (*query.tags, query.alias, query.error, query.handler, query.tenant)
+        if not all(_comparable(text).casefold() in stored for text in texts):
+            return False
+        # Numbers are stored in binary, so they appear only in the descriptions.
+        missing = [forms for forms in self._words if forms[0].casefold() not in stored and not _is_key(forms[0], keys)]
+        described = _comparable("\n".join(described_arguments(envelopes_in(values)))) if missing else ""
+        return all(word in described or escaped in described for word, escaped in missing)
+
     def add_unfinished(self, key: int, envelope: Envelope, priority: str, due_ms: int = 0) -> None:
         """Examine the record of a task that has no outcome."""
         task = describe(envelope, priority)
@@ -133,10 +149,10 @@ class Matches:
     def _add_run(self, run: EndedRun) -> None:
         """Add a matching run, unless another record describes its task and matches as well."""
         is_dead_letter = run.state in DEAD and run.ended_ms > self._now_ms - RETRY_LINK_MS
-        is_earlier_run = run.state in _NOT_FINAL and self._is_match(run.key, run, "")
+        is_earlier_run = run.state in NOT_FINAL and self._is_match(run.key, run, "")
         if run.ended_ms >= self._query.since_ms and not is_dead_letter and not is_earlier_run:
             task = replace(describe_run(run), error=run.error or None)
-            self._add_with_current_state(run.key, task, 0 if run.state in _NOT_FINAL else run.ended_ms)
+            self._add_with_current_state(run.key, task, 0 if run.state in NOT_FINAL else run.ended_ms)
 
     def _add_with_current_state(self, key: int, task: TaskDescription, ended_ms: int) -> None:
         outcome = self._ledger.outcome(key)

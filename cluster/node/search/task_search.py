@@ -92,7 +92,8 @@ class TaskSearch:
             ).spans
             unread = Cursor(*({one: spans[one] for one in spans if one[0] in part} for part in (tiers, tasks)))
         for partition, messages, span in search.batches(unread):
-            for message in messages:
+            keys, values = [one.key() or b"" for one in messages], [one.value() or b"" for one in messages]
+            for message in messages if page.matches.may_match_any(keys, values) else ():
                 if page.matches.is_full:
                     unread.restore(partition, Span(message.offset() or 0, span.stop))
                     break

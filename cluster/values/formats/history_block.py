@@ -44,7 +44,7 @@ LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
 
 class RunState(StrEnum):
-    """How a run ended. All states except `FAILED`, `LOST` and `IN_DOUBT` also end the task."""
+    """How a run ended. All states except those in `NOT_FINAL` also end the task."""
 
     DONE = "done"
     FAILED = "failed"  # the task will be retried
@@ -54,6 +54,9 @@ class RunState(StrEnum):
     CANCELLED = "cancelled"
     EXPIRED = "expired"
     IN_DOUBT = "in doubt"  # it is unknown whether the run took effect, so an operator must decide
+
+
+NOT_FINAL = (RunState.FAILED, RunState.LOST, RunState.IN_DOUBT)
 
 
 class EndedRun(NamedTuple):

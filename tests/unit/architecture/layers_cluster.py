@@ -61,7 +61,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "results": "floors result_index",
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
-    "search": "matches position",
+    "search": "batch_texts matches position",
     "submitting": "admission aliases call_check debounced_store fingerprints known_handlers unique_lookup",
     "task_logs": "group_index log_pages output_text pending_logs",
     "task_status": "claim_status reason_sentences",
