@@ -38,7 +38,7 @@ from quorate.cluster.node.retries.retry_record import last_error, last_traceback
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.delayed_record import Delayed, RecordId, decode_delayed, record_id
-from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.envelope import DEPENDENCIES, KEY_MAX, decode_envelope
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import DUE, delay_group, delay_topics
 from quorate.cluster.values.timing import WhenDue
@@ -51,6 +51,8 @@ CACHE_KEYS_MAX = 50_000  # large enough that concurrent lookups do not evict one
 TRACEBACKS_CHARACTERS_MAX = 32 << 20  # the total length of the cached tracebacks
 DELAYED_MIN = 150_000
 PAUSE_S = 0.05  # lets waiting lookups run
+ANY_DEPENDENT = KEY_MAX + 1  # stands for the key of every record that may have dependencies
+_DEPENDENCIES = DEPENDENCIES.encode()
 
 _log = logging.getLogger(__name__)
 
@@ -145,6 +147,17 @@ class DelayLookup:
         finally:
             self._read_lock.release()
 
+    def dependents(self, on_record: Callable[[int, Delayed], bool], timeout_s: float) -> bool:
+        """Pass each record that may have dependencies to `on_record`, which returns false. Return whether that was all."""
+        deadline = search_deadline(timeout_s)
+        if not self._read_lock.acquire(timeout=seconds_left(deadline)):
+            return False
+        try:
+            self._follow_topics()
+            return self._scan({ANY_DEPENDENT}, on_record, deadline)
+        finally:
+            self._read_lock.release()
+
     def index_new_records(self) -> bool:
         """Extend the index for up to `INDEX_S`, and return whether it is complete."""
         with self._read_lock:
@@ -210,10 +223,14 @@ class DelayLookup:
             cursor = Cursor(*side_by_side(self._index.spans(missing)), unindexed)
             for partition, messages, span in self._search.batches(cursor, deadline, is_strict=True):
                 keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
+                dependents = {
+                    key for key, one in zip(keys, messages, strict=True) if _DEPENDENCIES in (one.value() or b"")
+                }
                 if keys and partition in unindexed and span.first >= unindexed[partition].first:
-                    self._index.add(partition, keys, span)
+                    self._index.add(partition, [*keys, ANY_DEPENDENT] if dependents else keys, span)
+                wanted = dependents if ANY_DEPENDENT in missing else missing
                 for key, message in zip(keys, messages, strict=True):
-                    if key in missing:
+                    if key in wanted:
                         with contextlib.suppress(RecordError):
                             delayed = decode_delayed(message.value())
                             if not self._is_replaced(record_id(key, delayed)) and on_record(key, delayed):

@@ -113,7 +113,7 @@ class ApiParts:
         local_tasks = LocalTasks(sites, history)
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(local, local_tasks.reply)
-        jobs = Jobs(settings, ledger, running.results)
+        jobs = Jobs(settings, ledger, running.results, self.delay_lookup)
         self.needed_results = NeededResults(
             settings, ledger, running.results, jobs, kafka.producers.durable, local.failed
         )

@@ -1,7 +1,8 @@
 """Reads the tasks of a job from Kafka, for the searches in `dependencies/job_graph.py`.
 
 No index leads from a task to its dependents, because every submit would pay for it. A search for dependents therefore
-reads all unfinished records, including the delayed ones.
+reads all unfinished records. Only for an explanation, which may miss a task that is just moving, does it take the
+delayed ones from the index of `DelayLookup`.
 """
 
 from __future__ import annotations
@@ -19,13 +20,15 @@ from quorate.cluster.kafka.queries.search import open_search
 from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.node.dead_letters.dead import NOT_READ
 from quorate.cluster.node.dead_letters.dead_search import decode_task
+from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.dependencies import job_graph
 from quorate.cluster.node.dependencies.links import Keys
 from quorate.cluster.node.dependencies.reports import dependents_view
 from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
-from quorate.cluster.values.formats.envelope import DEPENDENCIES, decode_envelope
+from quorate.cluster.values.formats.delayed_record import Delayed
+from quorate.cluster.values.formats.envelope import DEPENDENCIES, decode_envelope, envelope_or_none
 from quorate.cluster.values.log.topics import dead_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import DependentsView
@@ -41,10 +44,11 @@ DEAD_RECORDS_MAX = 200  # read together; each can have a megabyte
 class Jobs:
     """Finds the dependents and the dead dependencies of tasks. Thread-safe."""
 
-    def __init__(self, settings: NodeSettings, ledger: KeyService, results: ResultReader) -> None:
+    def __init__(self, settings: NodeSettings, ledger: KeyService, results: ResultReader, delays: DelayLookup) -> None:
         self._settings = settings
         self._ledger = ledger
         self._results = results
+        self._delays = delays
 
     def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """See `job_graph.all_dependents`. Raises `Unavailable` unless the search is complete."""
@@ -58,9 +62,19 @@ class Jobs:
         """Return the tasks that wait for `key`, as far as they were found in time."""
         found, is_complete = dict[int, bytes](), False
         has_key = lru_cache(LISTS_CACHED)(lambda packed: key in job_graph.current_keys(packed, self._ledger))
+        deadline = time.monotonic() + timeout_s
+
+        def add_delayed(dependent: int, record: Delayed) -> bool:
+            if (envelope := envelope_or_none(record.value)) and has_key(
+                packed := job_graph.packed_dependencies(envelope)
+            ):
+                found[dependent] = packed
+            return False
+
+        has_all_delayed = self._delays.dependents(add_delayed, timeout_s / 2)
         with suppress(Unavailable):
-            self._read_dependents(found, time.monotonic() + timeout_s, has_key)
-            is_complete = True
+            self._read_dependents(found, deadline, has_key, delayed=False)
+            is_complete = has_all_delayed
         return dependents_view(self._unfinished(found), is_complete=is_complete)
 
     def needed_keys(self, *, timeout_s: float) -> tuple[BitMap64, bool]:
@@ -95,11 +109,13 @@ class Jobs:
         executed = self._ledger.executed(list(found))
         return {key: packed for (key, packed), is_over in zip(found.items(), executed, strict=True) if not is_over}
 
-    def _read_dependents(self, found: dict[int, bytes], deadline: float, is_wanted: Callable[[bytes], bool]) -> None:
+    def _read_dependents(
+        self, found: dict[int, bytes], deadline: float, is_wanted: Callable[[bytes], bool], *, delayed: bool = True
+    ) -> None:
         """Add the packed dependencies of each task's latest attempt to `found`, if wanted. Raises `Unavailable`."""
         kafka, timeout_s = self._settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
         attempts: dict[int, int] = {}
-        with OpenRecords.of_cluster(kafka, self._settings.prefix, timeout_s, delayed=True) as records:
+        with OpenRecords.of_cluster(kafka, self._settings.prefix, timeout_s, delayed=delayed) as records:
             for _, messages in records.batches(deadline):
                 for key, envelope in dependents_in(messages):
                     if envelope.after >= attempts.get(key, 0):

@@ -217,6 +217,8 @@ def test_cancelling_with_dependents_cancels_the_whole_job_and_nothing_else(clien
     chain.append(client.options(after=[chain[3], other], run_if="failed").submit(after_keys))
     expected = DependentsView(keys=(chain[4].key, chain[-1].key), count=2)
     until(lambda: client.explain(chain[3].key, with_dependents=True).dependents == expected)  # the search is bounded
+    delayed = DependentsView(keys=(chain[5].key,), count=1)
+    until(lambda: client.explain(chain[4].key, with_dependents=True).dependents == delayed)
     answers = client.cancel([chain[0].key], dependents=True)
     assert answers[0].key == chain[0].key
     assert sorted(one.key for one in answers if one) == [one.key for one in chain]

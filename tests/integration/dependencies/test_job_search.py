@@ -31,4 +31,7 @@ def test_the_search_continues_behind_a_step_that_has_finished_meanwhile(tmp_path
         assert producer.flush(WITHIN_S) == 0
         ledger.execute([head, first], timeout_s=WITHIN_S)
 
-        assert Jobs(settings, ledger, results=None).dependents([head], timeout_s=WITHIN_S) == [third, second]
+        assert Jobs(settings, ledger, results=None, delays=None).dependents([head], timeout_s=WITHIN_S) == [
+            third,
+            second,
+        ]
