@@ -120,6 +120,7 @@ def measure(
                         times_ms.append(1000 * (time.perf_counter() - started_s))
                     if operation.startswith("submit"):
                         await_idle(running.client)
+                    print(f"{case}_{name}: {min(times_ms):.1f} ms at best", file=sys.stderr)
                     yield f"{case}_{name}", figure(times_ms[1:], "ms")
 
 
