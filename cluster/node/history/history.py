@@ -12,27 +12,34 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import chain, starmap
 
-from quorate.cluster.clocks import wall_clock_ms
+from confluent_kafka import TopicPartition
+
+from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, parse_cursor
 from quorate.cluster.kafka.writing.delivery_reports import Answer
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.descriptions import ended_run
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.node.history.history_search import HistorySearch, validate_filter
+from quorate.cluster.node.history.history_search import LATE_MS, HistorySearch, validate_filter
+from quorate.cluster.node.history.last_run import find_last_run
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.formats.history_block import EndedRun, RunState, encode_blocks
 from quorate.cluster.values.log.records import Span
 from quorate.cluster.values.log.topics import history_topic
-from quorate.cluster.values.views import HistoryPage, TaskFilter
+from quorate.cluster.values.views import HistoryPage, RunView, TaskFilter
 
 PARTITION = 0
 PAGE_RUNS_MAX = 500
 FLUSH_S = 0.4
+RUNS_MAX = 50  # per task, because a task may be retried for months
+CLOCK_SKEW_MS = 60_000  # tolerated between nodes
+DUPLICATE_MS = 3_600_000
 
 _log = logging.getLogger(__name__)
 
@@ -126,6 +133,34 @@ class TaskHistory:
             back_to_ms=search.back_to_ms,
             left_out=search.left_out,
         )
+
+    def runs_of(
+        self, key: int, *, submitted_ms: int, is_finished: bool, timeout_s: float
+    ) -> tuple[tuple[RunView, ...], bool]:
+        """Return a task's latest runs, newest first, and whether the search was complete. Raises `Unavailable`.
+
+        `submitted_ms` is 0 if it is unknown.
+        """
+        deadline, cursor, since_ms = time.monotonic() + timeout_s, "", submitted_ms
+        if is_finished and self.is_kept and (found := self._last_run(key, timeout_s)):
+            last, cursor = found
+            since_ms = submitted_ms or last.submitted_ms
+            if last.attempt <= 1:  # it may have been delayed for weeks, and only a duplicate can have run before it
+                since_ms = max(since_ms, last.ended_ms - last.run_ms - DUPLICATE_MS)
+        chosen = TaskFilter(keys=(key,), since_ms=max(0, since_ms - CLOCK_SKEW_MS))
+        page = self.page(chosen, cursor=cursor, limit=RUNS_MAX, timeout_s=max(0.5, seconds_left(deadline)))
+        return page.runs, not page.cursor or len(page.runs) == RUNS_MAX
+
+    def _last_run(self, key: int, timeout_s: float) -> tuple[EndedRun, str] | None:
+        """Return a task's final run, and a cursor that precedes any duplicate run or description that followed it."""
+        partition = self._topic, PARTITION
+        with open_search(self._kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
+            stored = topic.bounds().get(partition, Span(0, 0))
+            if (last := find_last_run(topic, partition, stored, key, search_deadline(timeout_s / 2))) is None:
+                return None
+            later = TopicPartition(*partition, last.run.ended_ms + LATE_MS)
+            [after] = topic.consumer.offsets_for_times([later], timeout=topic.timeout_s)
+        return last.run, f"{max(after.offset, last.offset + 1)}:0" if after.offset >= 0 else ""
 
     def _on_delivery(self, answers: Sequence[Answer]) -> None:
         """Count failed writes. They are not retried, because the history is kept on a best-effort basis."""

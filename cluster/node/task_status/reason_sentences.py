@@ -56,6 +56,7 @@ class TaskFacts:
         is_search_complete: Whether the search for its record finished in time.
         in_doubt_since_ms: Since when it has been in doubt.
         runs: Its past runs, newest first.
+        has_all_runs: Whether the search of the history finished in time.
         tenant: The digest of its tenant ID, if that is known.
         longest_running: The longest-running task in its lane on this node.
         waits_for: The first unfinished task with its order key, unless that is the task itself.
@@ -84,6 +85,7 @@ class TaskFacts:
     is_search_complete: bool = True
     in_doubt_since_ms: int = 0
     runs: Sequence[RunView] = ()
+    has_all_runs: bool = True
     tenant: str = ""
     longest_running: RunningTask | None = None
     waits_for: TaskStatus | None = None
@@ -158,6 +160,7 @@ class _Explainer:
     - `lost-attempt`: An attempt has no outcome, because its worker was lost.
     - `unseen-attempt`: An attempt has no outcome, because its node died or was disconnected.
     - `failed-before`: An earlier attempt failed, and the task was retried.
+    - `runs-missing`: The history could not be searched in time, so the list of runs may be incomplete.
     """
 
     def __init__(self, facts: TaskFacts, utc_offset_s: int) -> None:
@@ -198,7 +201,10 @@ class _Explainer:
                 "the cancellation is recorded, and no new attempt will start: the task ends when its run has stopped, "
                 "or when a worker or node has taken it over",
             )
-        yield from self._repeated_runs()
+        if facts.has_all_runs:
+            yield from self._repeated_runs()
+        else:
+            yield "runs-missing", f"the history was not searched completely in time: see `quorate tasks {status.key}`"
 
     # -- waiting tasks
 

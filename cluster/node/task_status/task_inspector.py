@@ -49,12 +49,10 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import deciding
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import TaskCounts, TaskDescription, TaskState, TaskStatus
-from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
+from quorate.cluster.values.views import ExplainView, TaskFilter
 from quorate.executor import Lane
 
 LONGEST_RUNNING_MAX = 100  # how many of the node's longest-running tasks are searched for one in a given lane
-RUNS_MAX = 50  # runs listed per task, because a task may be retried for months
-CLOCK_SKEW_MS = 60_000  # tolerated between nodes
 UTC_OFFSET_MAX_S = 86_399
 MAY_BE_DELAYED = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING)
 NOT_RUNNING = (*MAY_BE_DELAYED, TaskState.IN_DOUBT)
@@ -115,9 +113,7 @@ class TaskInspector:
         [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
         facts = TaskFacts(status=status, now_ms=wall_clock_ms(), has_leader=self._context.ledger.leader() is not None)
         facts = self._with_dependencies(self._with_record(facts, deadline), deadline)
-        if status.state in (*IN_HISTORY, TaskState.DEAD):
-            self._peers.ask(StoreHistory(), STORE_HISTORY_S)
-        runs = self._runs(key, facts.submitted_ms, deadline)
+        facts = self._with_runs(facts, deadline)
         envelope = facts.envelope
         if status.state is TaskState.DEAD and (dead := self._tasks.dead_records([key], deadline).get(key)):
             with suppress(RecordError):
@@ -126,8 +122,8 @@ class TaskInspector:
         if status.state is TaskState.DEAD:
             facts = replace(facts, retried_as=linked_key(key, self._context.ledger))
         if facts.description is None:
-            facts = replace(facts, description=describe_finished(runs))
-        facts = self._with_rules(replace(facts, runs=runs, deletions=self._deletions(key)))
+            facts = replace(facts, description=describe_finished(facts.runs))
+        facts = self._with_rules(replace(facts, deletions=self._deletions(key)))
         if envelope is not None:
             facts = replace(facts, dependencies=dependencies_view(envelope, self._context.ledger, self._count))
         if with_dependents and status.state not in IN_HISTORY:
@@ -290,25 +286,20 @@ class TaskInspector:
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
         )
 
-    def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:
-        """Return a task's runs, newest first, searching the history back to its submit time.
-
-        If `submitted_ms` is 0, the time is taken from the newest run.
-        """
-        run_filter = TaskFilter(keys=(key,))
+    def _with_runs(self, facts: TaskFacts, deadline: float) -> TaskFacts:
+        """Add the task's runs from the history."""
+        status = facts.status
+        if status.state in (TaskState.DELAYED, TaskState.UNKNOWN):  # it has never run
+            return facts
+        if is_finished := status.state in (*IN_HISTORY, TaskState.DEAD):
+            self._peers.ask(StoreHistory(), STORE_HISTORY_S)
         try:
-            if not submitted_ms:
-                newest = self._history.page(
-                    run_filter, cursor="", limit=1, timeout_s=max(0.5, deadline - time.monotonic())
-                )
-                if not newest.runs or not newest.cursor:
-                    return newest.runs
-                submitted_ms = newest.runs[0].submitted_ms
-            run_filter = replace(run_filter, since_ms=max(0, submitted_ms - CLOCK_SKEW_MS))
-            left_s = max(0.5, deadline - time.monotonic())
-            return self._history.page(run_filter, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
+            runs, is_complete = self._history.runs_of(
+                status.key, submitted_ms=facts.submitted_ms, is_finished=is_finished, timeout_s=seconds_left(deadline)
+            )
         except Unavailable:
-            return ()
+            runs, is_complete = (), False
+        return replace(facts, runs=runs, has_all_runs=is_complete)
 
 
 def _with_envelope(facts: TaskFacts, envelope: Envelope, priority: str) -> TaskFacts:

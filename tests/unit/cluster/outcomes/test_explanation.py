@@ -52,6 +52,7 @@ def told(state: TaskState, *, status: dict[str, object] | None = None, **facts: 
     ("state", "status", "facts", "codes", "words"),
     [
         (TaskState.UNKNOWN, {}, {}, "unknown", "never issued"),
+        (TaskState.DONE, {}, {"runs": [run("done", 3)], "has_all_runs": False}, "done runs-missing", "quorate tasks 7"),
         (
             TaskState.DONE,
             {},
