@@ -26,6 +26,7 @@ JVM_OPTIONS = (  # those of Kafka's start scripts
     *("-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"),
 )
 ROUND_TRIPS, SINGLE_SUBMITS, BULK_TASKS = 200, 1_000, 20_000
+CLIENTS, SUBMITS_PER_CLIENT = 16, 400
 QUICK_SHARE = 0.15
 ACKS_LATE = {"task_acks_late": True}  # at-least-once, as Quorate's handlers are by default
 SYSTEMS = {
@@ -38,7 +39,7 @@ SYSTEMS = {
 UNITS = {
     **dict.fromkeys(("cpu_ms", "brokers_cpu_ms", "workers_cpu_ms", "voters_cpu_ms"), "ms"),
     **dict.fromkeys(("start_p50_ms", "start_p99_ms", "result_p50_ms"), "ms"),
-    **dict.fromkeys(("rate", "one_by_one_per_s", "submit_many_per_s"), "1/s"),
+    **dict.fromkeys(("rate", "one_by_one_per_s", "many_clients_per_s", "submit_many_per_s"), "1/s"),
     "cores": "cores",
 }
 TARGETS = {
@@ -62,6 +63,8 @@ def measure(row: str, system: Deployment, options: argparse.Namespace) -> Figure
     found = at_rate(RATE, load, files, system.pids, share)
     found["result_p50_ms"] = system.run(client.round_trip_ms, round(share * ROUND_TRIPS), files / "trips")
     found["one_by_one_per_s"] = system.run(client.one_by_one_per_s, round(share * SINGLE_SUBMITS), files / "singles")
+    each = round(share * SUBMITS_PER_CLIENT)
+    found["many_clients_per_s"] = system.run(client.many_clients_per_s, CLIENTS, each, files / "clients")
     if SYSTEMS[row].worker is Worker.QUORATE:
         found["submit_many_per_s"] = system.run(client.submit_many_per_s, round(share * BULK_TASKS), files / "bulk")
     system.is_drained(0)  # fails if RabbitMQ has not replicated the queue

@@ -37,6 +37,7 @@ SIZES = {"100B": 100, "50kB": 50_000, "500kB": 500_000}
 COUNTS = (1_000, 10_000)  # of the tasks in one call, each with the smallest size
 HANDLERS = ("bench.interfaces.handlers", "bench.handlers.result_handlers", "quorate.django_tasks")
 POLL_S = 0.05
+COUNTS_LAG_S = 1.0
 
 _orders = (f"order-{number}-x" for number in count(4711))
 
@@ -93,11 +94,11 @@ def cases(client: Client, oldest_order: str, oldest_key: int) -> Iterator[tuple[
 
 def await_idle(client: Client) -> None:
     """Wait for the submitted tasks, so that they do not slow down the next case."""
+    time.sleep(COUNTS_LAG_S)
     for _ in polling(WITHIN_S, POLL_S):
-        finished(client, "echo", call_of(0))
         if not any(queue.waiting or queue.running for queue in client.queues().queues):
             return
-    raise RuntimeError(f"tasks are still queued after {WITHIN_S:g} s")
+    raise RuntimeError(f"tasks are still queued after {WITHIN_S:g} s: {client.queues().queues}")
 
 
 def measure(

@@ -8,6 +8,7 @@ It prints the load's result as JSON. It uses Celery if $BENCH_CELERY is set, and
 from __future__ import annotations
 
 import json
+import multiprocessing
 import os
 import statistics
 import sys
@@ -62,6 +63,25 @@ def one_by_one_per_s(count: int, file: str) -> float:
     return count / (time.perf_counter() - started_s)
 
 
+def many_clients_per_s(clients: int, each: int, file: str) -> float:
+    """Return the rate of single submits from this many processes, until all their tasks have run."""
+    forking = multiprocessing.get_context("fork")  # this process has no connection yet
+    connected = forking.Barrier(clients + 1, timeout=WITHIN_S)
+
+    def submit_all() -> None:
+        submit("answer", 0, f"{file}.first")()
+        connected.wait()
+        numbered("answer", each, file)
+
+    processes = [forking.Process(target=submit_all, daemon=True) for _ in range(clients)]
+    for process in processes:
+        process.start()
+    connected.wait()
+    started_s = time.perf_counter()
+    await_events(Path(file), clients * each, WITHIN_S)
+    return clients * each / (time.perf_counter() - started_s)
+
+
 def submit_many_per_s(count: int, file: str) -> float:
     submit("answer", 0, file)()
     started_s = time.perf_counter()
@@ -89,6 +109,7 @@ LOADS: tuple[Callable[..., object], ...] = (
     steadily,
     round_trip_ms,
     one_by_one_per_s,
+    many_clients_per_s,
     submit_many_per_s,
     numbered,
     short_beside_long,
