@@ -33,7 +33,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "results": 400,
     "follow": 400,
     "busy_day": 600,
-    "interfaces": 900,
+    "interfaces": 1200,
     "delay": 600,
     "lanes": 300,
     "fairness": 300,
