@@ -157,7 +157,7 @@ def _run(program: Worker, settings: WorkerSettings, shutdown: Shutdown) -> None:
                 if stop.is_set:
                     return
             start.result()
-            echo(f"worker for {settings.node or settings.api} is ready")
+            echo(f"worker for {settings.node or settings.api} has started")
             while not stop.wait(POLL_S) and not program.wait(0.0):
                 pass
         finally:

@@ -175,7 +175,7 @@ def test_a_worker_imports_modules_from_its_working_directory(tmp_path: Path) -> 
         assert worker.stdout is not None
         said = worker.stdout.readline()
         worker.terminate()
-    assert said == "worker for 127.0.0.1:1 is ready\n"
+    assert said == "worker for 127.0.0.1:1 has started\n"
 
 
 def test_a_node_serves_on_ipv6_addresses(tmp_path: Path, kafka: str, topic_prefix: str) -> None:

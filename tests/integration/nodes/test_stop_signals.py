@@ -48,7 +48,7 @@ def test_a_node_stops(tmp_path, kafka, topic_prefix):
 def test_a_remote_worker_stops():
     options = ["--node", "127.0.0.1:1", "--handlers", "quorate.cluster.local.demo_handlers"]
 
-    assert " is ready" in output_until_signal("deployment/worker.py", "worker", *options)
+    assert " has started" in output_until_signal("deployment/worker.py", "worker", *options)
 
 
 def test_an_outbox_relay_stops(tmp_path):

@@ -114,7 +114,7 @@ def test_sigterm_ends_a_worker_whose_nodes_are_silent(tmp_path: Path, silent_nod
     (tmp_path / "import").touch()
     with running_worker(tmp_path, f"{silent_node},{silent_node}", "--grace-s", "1h") as worker:
         assert worker.stdout is not None
-        assert b"is ready" in worker.stdout.readline()
+        assert b"has started" in worker.stdout.readline()
         worker.terminate()
         assert worker.wait(WAIT_S) == 0
 

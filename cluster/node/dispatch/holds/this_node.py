@@ -15,7 +15,7 @@ from quorate.cluster.values.log.reasons import Cause, Reason
 HANDLER_IN_FLIGHT_MAX = 20_000
 
 NO_HANDLER = Reason(Cause.NO_HANDLER, "no node has this handler")
-NO_WORKER = Reason(Cause.NO_WORKER, "no remote worker that has this handler is connected")
+NO_WORKER = Reason(Cause.NO_WORKER, "no worker that has this handler is connected")
 DRAINED = Reason(Cause.NO_WORKER, "every node that has this handler is drained or shutting down")
 NO_QUORUM = Reason(Cause.NO_QUORUM, "the nodes that have this handler cannot reach a quorum")
 
