@@ -69,6 +69,11 @@ class Search:
             for partition in sorted(self.partitions)
         }
 
+    def first_since(self, partition: PartitionId, at_ms: int) -> int | None:
+        """Return the offset of the first record that was stored at or after this time, or None if there is none."""
+        [found] = self.consumer.offsets_for_times([TopicPartition(*partition, at_ms)], timeout=self.timeout_s)
+        return found.offset if found.offset >= 0 else None
+
     def batches(self, cursor: Cursor, deadline: float = math.inf, *, is_strict: bool = False) -> Iterator[Batch]:
         """Yield the messages as they arrive. This is the fastest form, for a scan that examines every key.
 

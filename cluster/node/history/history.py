@@ -16,8 +16,6 @@ import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import chain, starmap
 
-from confluent_kafka import TopicPartition
-
 from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, parse_cursor
@@ -152,15 +150,14 @@ class TaskHistory:
         return page.runs, not page.cursor or len(page.runs) == RUNS_MAX
 
     def _last_run(self, key: int, timeout_s: float) -> tuple[EndedRun, str] | None:
-        """Return a task's final run, and a cursor that precedes any duplicate run or description that followed it."""
+        """Return a task's final run, and a cursor that also covers the next minutes, in which a duplicate can have ended."""
         partition = self._topic, PARTITION
         with open_search(self._kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
             stored = topic.bounds().get(partition, Span(0, 0))
             if (last := find_last_run(topic, partition, stored, key, search_deadline(timeout_s / 2))) is None:
                 return None
-            later = TopicPartition(*partition, last.run.ended_ms + LATE_MS)
-            [after] = topic.consumer.offsets_for_times([later], timeout=topic.timeout_s)
-        return last.run, f"{max(after.offset, last.offset + 1)}:0" if after.offset >= 0 else ""
+            later = topic.first_since(partition, last.run.ended_ms + LATE_MS)
+        return last.run, "" if later is None else f"{max(later, last.offset + 1)}:0"
 
     def _on_delivery(self, answers: Sequence[Answer]) -> None:
         """Count failed writes. They are not retried, because the history is kept on a best-effort basis."""

@@ -12,8 +12,6 @@ from bisect import bisect_left
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from confluent_kafka import Message
-
 from quorate.cluster.kafka.queries.search import Search
 from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.values.errors import RecordError, Unavailable
@@ -37,9 +35,6 @@ def find_last_run(search: Search, partition: PartitionId, stored: Span, key: int
         sample = search.records(Cursor({partition: Span(first, min(first + SAMPLED, stored.stop))}))
         return any(block and block.key_max >= key for block in [_block(record.value) for record in sample])
 
-    def may_have_key(message: Message) -> bool:
-        return (block := _block(message.value() or b"")) is not None and block.key_min <= key <= block.key_max
-
     unread = Cursor({partition: stored})
     if found := _first_in(search.newest_first(unread, time.monotonic() + NEWEST_S), key):
         return found
@@ -49,7 +44,9 @@ def find_last_run(search: Search, partition: PartitionId, stored: Span, key: int
     strides = range(first, stop, STRIDE)
     estimate = strides[max(0, bisect_left(strides, True, key=has_reached_key) - 1)]
     unread = Cursor({partition: Span(estimate, stop)}, {partition: Span(first, estimate)})
-    found = _first_in(search.records(unread, deadline, where=may_have_key), key)
+    found = _first_in(
+        search.records(unread, deadline, where=lambda one: bool(_block_with(one.value() or b"", key))), key
+    )
     if found is None and not unread.is_finished:
         raise Unavailable("the history could not be searched in time")
     return found
@@ -66,8 +63,13 @@ def _block(value: bytes) -> HistoryBlock | None:
         return None
 
 
+def _block_with(value: bytes, key: int) -> HistoryBlock | None:
+    """Return the block if its range of keys includes this key."""
+    return block if (block := _block(value)) and block.key_min <= key <= block.key_max else None
+
+
 def _final_run(value: bytes, key: int) -> EndedRun | None:
-    if (block := _block(value)) is None or not block.key_min <= key <= block.key_max:
+    if (block := _block_with(value, key)) is None:
         return None
     try:
         return next((run for run in block.runs() if run.key == key and run.state not in NOT_FINAL), None)
