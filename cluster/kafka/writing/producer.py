@@ -244,7 +244,8 @@ class TaskProducer:
                 send(topic, [new[index][1:] for index in indexes], partial(own.answer, indexes))
             reasons = await_reasons(own, joined, time.monotonic() + timeout_s)
         if names:
-            self.in_flight.end(names, reasons, own, time.monotonic())
+            now = time.monotonic()
+            self.in_flight.end(names, reasons, own, now, is_late=now - started_at > timeout_s / 2)
             if UNANSWERED in reasons and self._problems.has_served_since(started_at):
                 return [STILL_WRITING if reason is UNANSWERED else reason for reason in reasons]
         return reasons

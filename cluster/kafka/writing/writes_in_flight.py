@@ -4,7 +4,8 @@ A client repeats a request that takes too long. If Kafka is slow, for example be
 make it slower still. A record that may be repeated therefore has a *name*, such as its task's key. While a record of that
 name is unanswered, or was stored after its callers had given up, the next caller *joins* it.
 
-A name is forgotten once a caller has received its answer. A record that Kafka has refused is never joined.
+A name is forgotten once a caller has received its answer in good time. A late answer may no longer reach the client,
+which then repeats the whole request. A record that Kafka has refused is never joined.
 """
 
 from __future__ import annotations
@@ -100,12 +101,20 @@ class WritesInFlight:
             self._entries.update({name: (delivery, index) for index, name in enumerate(names)})
         return delivery, joined
 
-    def end(self, names: Sequence[Hashable], reasons: Sequence[str | None], own: Delivery, now: float) -> None:
-        """Forget the names whose answers a caller has received, and keep its own unanswered ones for a while."""
+    def end(
+        self,
+        names: Sequence[Hashable],
+        reasons: Sequence[str | None],
+        own: Delivery,
+        now: float,
+        *,
+        is_late: bool = False,
+    ) -> None:
+        """Forget the names whose answers a caller has received in good time, and keep its other ones for a while."""
         abandoned: list[Hashable] = []
         with self._lock:
             for name, reason in zip(names, reasons, strict=True):
-                if reason is not UNANSWERED:
+                if reason is not UNANSWERED and not (is_late and reason is None):
                     self._entries.pop(name, None)
                 elif self._belongs_to(name, own):
                     abandoned.append(name)

@@ -39,3 +39,14 @@ def test_abandoned_records_are_forgotten_by_age_and_by_number(monkeypatch: pytes
     assert [name in writes for name in "abcd"] == [False, True, True, True]
     call(writes, "e", REMEMBERED_S)
     assert [name in writes for name in "bcde"] == [False, False, False, True]
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_a_stored_record_is_joined_if_its_answer_may_have_come_too_late_for_the_client(is_late: bool) -> None:
+    writes = WritesInFlight()
+    own, _ = writes.begin("abc", 0.0)
+    own.answer(range(3), [(0, None), (1, "refused")])
+    writes.end("abc", own.reasons, own, 0.0, is_late=is_late)
+    assert [name in writes for name in "abc"] == [is_late, False, True]
+    call(writes, "d", REMEMBERED_S)
+    assert not any(name in writes for name in "abc")
