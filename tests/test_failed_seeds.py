@@ -31,6 +31,7 @@ FAILED_SEEDS = {
     "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 710000": "a handover waited for a damaged, lent record",
     "pytest -q tests/dispatch/test_seeds.py -k every_dependent --seed 806000": "a replaced task died in a cancelled job",
     "pytest -q tests/dispatch/test_seeds.py -k every_dependent --seed 2574691115": "the checker took a retry for fresh",
+    "pytest -q tests/matrix/test_simulated.py -k exactly-once --seed 1678022454": "the checker ignored lost acknowledgments",
 }
 
 

@@ -187,10 +187,11 @@ class Kafka:
 
 
 class Producer:
-    """An acknowledgement may be lost, so that the records are stored again."""
+    """An acknowledgement may be lost, so that the records are stored again. Two losses in a row count as a fault."""
 
     def __init__(self, world: World, node: Node) -> None:
         self._world, self._node = world, node
+        self._unacknowledged: set[Record] = set()
 
     def send(self, topic: str, records: Sequence[Record], answered: Callable[..., None], number: int | None) -> None:
         world = self._world
@@ -203,6 +204,9 @@ class Producer:
 
         def answer() -> None:
             reason = "timed out" if world.chance.random() < loss else None
+            if reason and not self._unacknowledged.isdisjoint(records):
+                world.progress.disturb()
+            (self._unacknowledged.update if reason else self._unacknowledged.difference_update)(records)
             answered([(at, reason) for at in range(len(records))])
 
         loss = 0.5 if world.kafka.is_down else 0.05

@@ -78,6 +78,9 @@ class Progress:
     def acted(self, action: str) -> None:
         self._is_disturbed |= action in TOPOLOGY
 
+    def disturb(self) -> None:
+        self._is_disturbed = True
+
     def look(self) -> None:
         world = self._world
         for node in world.runners():
