@@ -1,13 +1,17 @@
 """A scanner that pauses while its node writes the records itself, against a real broker."""
 
+import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from quorate.cluster.kafka.consuming import fetch_pauses
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.formats.log_record import header_of
@@ -15,6 +19,7 @@ from quorate.cluster.values.log.log_events import Written
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.topics import tasks_topic
 from tests.integration.dispatch.scanned_log import QUEUE, WITHIN_S, ScannedLog
+from tests.timing import assert_fast_once
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -82,3 +87,25 @@ def test_a_write_that_only_a_scan_can_find_is_announced(start, acks, partition):
     owner.write(partition)
     assert owner.notices
     assert owner.log.of(Written) == []
+
+
+def test_fetching_resumes_promptly_when_a_pause_is_cut_short(kafka, topic_prefix, monkeypatch):
+    monkeypatch.setattr(fetch_pauses, "PAUSE_S", WITHIN_S)
+    ensure_topics(kafka, [topic := tasks_topic(topic_prefix)])
+    with ExitStack() as stack:
+        consumer = stack.enter_context(closing(assigned_consumer(kafka, topic, {"fetch.wait.max.ms": 10})))
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        stack.callback((producer := TaskProducer(kafka, acks="all", name="test", linger_ms=0)).stop)
+
+        def delay_after_a_pause_s():
+            pauses = fetch_pauses.FetchPauses(threading.Event(), lambda: True)
+            pauses.allow()
+            threading.Timer(0.1, pauses.hurry).start()
+            pauses.wait(consumer, [])
+            began_s = time.monotonic()
+            assert producer.produce_many([(topic, b"", b"x")], timeout_s=WITHIN_S, partition=0) == [None]
+            assert consumer.poll(WITHIN_S).value() == b"x"
+            return time.monotonic() - began_s
+
+        # Left alone, the library's thread sleeps for up to a second after each pause.
+        assert_fast_once(lambda: sum(delay_after_a_pause_s() for _ in range(4)), 0.8, tries=5)
