@@ -18,6 +18,7 @@ IDs such as B1 refer to docs/develop/consensus.md.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from quorate.consensus.raft.agreement import Agreement
@@ -32,6 +33,7 @@ from quorate.consensus.raft.proposals import Proposals
 from quorate.consensus.raft.recovery import load_membership_history, reconcile_journal
 from quorate.consensus.raft.replication import Replication
 from quorate.consensus.storage.directory import Storage
+from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.founding import founding_in
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.snapshots import Snapshot
@@ -143,7 +145,8 @@ class RaftNode:
         # On disk, the log must reach back to the older snapshot, which is the fallback if the newest is corrupt.
         older = self.snapshots.older_index()
         if older is not None:
-            journal.drop_segments_below(min(older, first_index(journal)))
+            with suppress(DiskFull):  # the next compaction tries again
+                journal.drop_segments_below(min(older, first_index(journal)))
 
     def close(self) -> None:
         try:

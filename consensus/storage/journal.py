@@ -179,10 +179,10 @@ class Journal:
             return
         with self._handling_errors():
             self._write_slots(replace(self._slot_contents(), first_segment=dropped[-1].number + 1))
+            del self._segments[: len(dropped)]  # the next start deletes any file that is left
             for segment in dropped:
                 self._disk.remove(segment.name)
             self._disk.sync_directory()
-        del self._segments[: len(dropped)]
 
     def _destroy(self) -> None:
         """Flush and close. The vote slots record the journal's end, so that a later loss of its tail is detected."""

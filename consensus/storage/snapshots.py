@@ -20,6 +20,7 @@ import struct
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -94,13 +95,16 @@ class SnapshotStore:
         self._cluster = cluster
         self._node = node
         self._lock = threading.Lock()
+        self._files: set[str] = set()  # kept in memory, because listing the directory needs a free file descriptor
         self._corrupt: set[str] = set()
         self._pins: Counter[str] = Counter()
         self._temporary = 0  # a counter for the names of temporary files
         self._receiver: SnapshotReceiver | None = None
         self._verified: Snapshot | None = None  # what `newest_index` has read, until `newest` returns it
         for name in disk.names():
-            if _TEMPORARY.fullmatch(name):
+            if is_snapshot(name):
+                self._files.add(name)
+            elif _TEMPORARY.fullmatch(name):
                 disk.remove(name)
         with self._lock:
             self._prune()
@@ -148,11 +152,10 @@ class SnapshotStore:
         Return `None` if there is no snapshot, or if the process is out of file descriptors.
         """
         with self._lock:
+            if not (names := self._names()):
+                return None
+            name = names[-1]
             try:
-                names = self._names()
-                if not names:
-                    return None
-                name = names[-1]
                 size = self._disk.size_bytes(name)
                 digest = self._disk.read(name, size - _DIGEST_BYTES, _DIGEST_BYTES)
             except OSError as error:
@@ -175,7 +178,7 @@ class SnapshotStore:
     # -- internals
 
     def _names(self) -> list[str]:
-        return sorted(name for name in self._disk.names() if is_snapshot(name) and name not in self._corrupt)
+        return sorted(self._files - self._corrupt)
 
     def _next_temporary(self, purpose: str) -> TemporaryFile:
         with self._lock:
@@ -190,10 +193,12 @@ class SnapshotStore:
         with self._lock:
             self._verified = None
             self._disk.rename(temporary, name)
-            self._disk.sync_directory()
+            self._files.add(name)
             self._corrupt.discard(name)
+            self._disk.sync_directory()
             for corrupt in self._corrupt:
                 self._disk.remove(corrupt)
+            self._files -= self._corrupt
             self._corrupt.clear()
             self._prune()
 
@@ -208,6 +213,7 @@ class SnapshotStore:
             if self._pins[name] <= 0:
                 del self._pins[name]
                 self._disk.remove(name)
+                self._files.remove(name)
 
 
 class SnapshotWriter:
@@ -326,6 +332,9 @@ class SnapshotReceiver:
         except (ValueError, DataDirectoryError) as error:
             self._file.remove()
             raise ValueError(f"a received snapshot was discarded: {error}") from error
+        except OSError as error:
+            _raise_if_full(error)
+            raise
         check(snapshot.head)
         self._file.install(lambda name: self._install(name, snapshot.head.last))
         return snapshot
@@ -450,7 +459,7 @@ class TemporaryFile:
         if not self.ended:
             self.ended = True
             self._file.close()
-            if self.name in self._disk.names():
+            with suppress(FileNotFoundError):  # `install` may have renamed it before it failed
                 self._disk.remove(self.name)
 
 

@@ -133,6 +133,7 @@ class SimDisk:
         self.failures_due = 0  # the number of upcoming syncs, or writes, that fail with EIO
         self.failing_writes = False
         self.limit_bytes: int | None = None
+        self.opens_left: int | None = None  # after so many, the process is out of file descriptors
         self.operations_until_crash: int | None = None
         self.crash_cuts_power = True
         self._life = 0
@@ -150,12 +151,14 @@ class SimDisk:
     # -- the interface that the storage code uses
 
     def names(self) -> list[str]:
+        self._open_descriptor()
         return sorted(self._entries)
 
     def size_bytes(self, name: str) -> int:
         return len(self._inode_of(name).data)
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
+        self._open_descriptor()
         data = self._inode_of(name).data
         end = len(data) if size_bytes is None else offset + size_bytes
         part = bytes(data[offset:end])
@@ -163,9 +166,11 @@ class SimDisk:
         return part
 
     def open(self, name: str) -> SimFile:
+        self._open_descriptor()
         return SimFile(self, self._inode_of(name), self._life)
 
     def create(self, name: str) -> SimFile:
+        self._open_descriptor()
         if name in self._entries:
             raise FileExistsError(errno.EEXIST, "File exists (simulated)", name)
         if self.free_bytes() <= 0:
@@ -183,6 +188,7 @@ class SimDisk:
         self._change("remove", name, name, None)
 
     def sync_directory(self) -> None:
+        self._open_descriptor()
         crash_after = self._begin(self._life, lambda: None, 0)
         self.syncs += 1
         self.wait(self.rng.uniform(*SYNC_S) + self.slow_sync_s * self.rng.random())
@@ -202,7 +208,7 @@ class SimDisk:
     def crash(self, *, power: bool) -> None:
         """Invalidate the open files and, if `power` is set, lose unsynced data."""
         self._life += 1
-        self.operations_until_crash = None
+        self.operations_until_crash = self.opens_left = None
         self.failures_due = 0
         if not power:
             return
@@ -233,6 +239,12 @@ class SimDisk:
         if name not in self._entries:
             raise FileNotFoundError(errno.ENOENT, "No such file (simulated)", name)
         return self._entries[name]
+
+    def _open_descriptor(self) -> None:
+        if self.opens_left == 0:
+            raise OSError(errno.EMFILE, "Too many open files (simulated)")
+        if self.opens_left is not None:
+            self.opens_left -= 1
 
     def _change(self, kind: str, old: str, new: str, inode: _Inode | None) -> None:
         crash_after = self._begin(self._life, lambda: None, 0)

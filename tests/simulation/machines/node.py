@@ -220,7 +220,7 @@ class SimNode:
     def snapshot_received(self) -> None:
         """Record the snapshot's name if a running node loaded it, which means that a peer sent it."""
         if self.has_replica():
-            self.received = max(name for name in self.disk.names() if name.startswith("snapshot-0"))
+            self.received = self.storage.snapshots._names()[-1]
 
     def has_replica(self) -> bool:
         """Return whether the current process has finished creating its replica."""

@@ -43,6 +43,7 @@ class Kind(enum.Enum):
     CLOCK_JUMP = "clock jump"
     SLOW_SYNC = "slow sync"
     DISK_FULL = "disk full"
+    NO_DESCRIPTORS = "no descriptors"  # begins after a few more files have been opened
     IO_ERROR = "io error"
     BIT_ROT = "bit rot"
     WIPE = "wipe"  # the disk is replaced by an empty one
@@ -55,6 +56,7 @@ class Kind(enum.Enum):
 
 
 MISTAKES = (Kind.STRAY_NODE, Kind.WRONG_PEERS, Kind.FOREIGN_NODE)  # rarer than the other faults, and drawn separately
+LIMITS = (Kind.NO_DESCRIPTORS,)  # likewise
 
 WEIGHTS = {
     Kind.POWER_CUT: 3,
@@ -128,7 +130,7 @@ class Plan:
 
 def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
     rng = Random(f"{seed}/plan")
-    kinds = tuple(kind for kind in Kind if kind not in MISTAKES and rng.random() < 0.5) or (Kind.KILL,)
+    kinds = tuple(kind for kind in Kind if kind not in MISTAKES + LIMITS and rng.random() < 0.5) or (Kind.KILL,)
     if Kind.REMOVE_NODE in kinds and rng.random() < 0.5:  # runs that lose disks allow few removals
         kinds = tuple(kind for kind in kinds if kind not in (Kind.BIT_ROT, Kind.WIPE))
     nodes = rng.choice((3, 3, 3, 5, 5))
@@ -143,6 +145,11 @@ def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
     for kind in mistakes:
         for _ in range(operator.randint(1, MISTAKES_MAX)):
             faults.append(_draw_fault(operator, kind, operator.uniform(0.0, run_s), nodes, run_s))
+    machine = Random(f"{seed}/limits")
+    limits = tuple(kind for kind in LIMITS if machine.random() < 0.5)
+    for kind in limits:
+        for _ in range(machine.randint(1, MISTAKES_MAX)):
+            faults.append(_draw_fault(machine, kind, machine.uniform(0.0, run_s), nodes, run_s))
     slow_network = rng.random() < 0.25
     return Plan(
         seed=seed,
@@ -154,7 +161,7 @@ def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
         chunk_bytes=rng.choice((500, 4000, 128 * 1024)),
         segment_bytes=rng.choice((16, 64, 256)) * 1024,
         interval=rng.random() < INTERVAL_SHARE,
-        kinds=kinds + mistakes,
+        kinds=kinds + mistakes + limits,
         faults=tuple(sorted(faults, key=lambda fault: fault.at_s)),
         misconfigured_s=operator.uniform(1.0, 4.0) if operator.random() < MISCONFIGURED_SHARE else 0.0,
         copied_s=operator.uniform(QUIET_START_S, run_s) if operator.random() < OLD_COPIES_SHARE else 0.0,

@@ -72,7 +72,7 @@ class Injector:
         for node in cluster.nodes.values():
             node.resume()
             node.clock.slowness = 1.0
-            node.disk.limit_bytes = None
+            node.disk.limit_bytes = node.disk.opens_left = None
             node.disk.slow_sync_s = 0.0
             node.disk.failures_due = 0
             node.disk.operations_until_crash = None
@@ -177,6 +177,13 @@ class Injector:
                 node.failed_io = True
                 node.disk.limit_bytes = node.disk.used_bytes() + int(8192 * fault.amount)
                 return lambda: setattr(node.disk, "limit_bytes", None)
+            case Kind.NO_DESCRIPTORS:
+                if not node.reachable():
+                    return None
+                node.disk.opens_left = int(8 * fault.amount)
+                if fault.choice:
+                    node.replica.snapshots.want()
+                return lambda: setattr(node.disk, "opens_left", None)
             case Kind.IO_ERROR:
                 node.failed_io = True
                 node.disk.failures_due, node.disk.failing_writes = 1, fault.choice

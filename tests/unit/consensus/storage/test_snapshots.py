@@ -52,6 +52,23 @@ def transferred(source: SimDisk, target: SnapshotStore, chunk_bytes: int = 50) -
 # -- written here
 
 
+@pytest.mark.parametrize("opens", range(2))
+def test_running_out_of_descriptors_only_postpones_a_snapshot(opens: int) -> None:
+    disk = new_disk()
+    store = store_on(disk)
+    for index in (5, 6):
+        save_snapshot(store, index)
+    sending = store.newest_file()
+    disk.opens_left = opens
+    with pytest.raises(DiskFull):
+        save_snapshot(store, 7)
+    sending.close()
+    assert store.older_index() == 5 + opens
+    disk.opens_left = None
+    save_snapshot(store, 8)
+    assert (index_of_newest(store), len(snapshots(disk))) == (8, 2)
+
+
 def test_a_snapshot_comes_back_with_head_and_sections() -> None:
     disk = new_disk()
     head = SnapshotHead(last=entry(7, 3), before=entry(6, 2), members=FOUNDERS)
@@ -403,3 +420,14 @@ def test_a_snapshot_that_is_written_after_the_start_is_the_newest():
     store = opened(disk).snapshots
     save_snapshot(store, 20)
     assert index_of_newest(store) == 20
+
+
+def test_a_received_snapshot_is_verified_when_a_descriptor_is_free_again() -> None:
+    source, disk = new_disk(), new_disk()
+    save_snapshot(store_on(source, "n2:7000"), 7)
+    receiver = transferred(source, store_on(disk))
+    disk.opens_left = 0
+    with pytest.raises(DiskFull):
+        receiver.finish()
+    disk.opens_left = None
+    assert receiver.finish().head.index == 7
