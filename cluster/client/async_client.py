@@ -35,6 +35,7 @@ from quorate.cluster.client.handler_types import (
     UnverifiedHandler,
 )
 from quorate.cluster.client.handles import TIMEOUT_S, AsyncTaskGroup, AsyncTaskHandle
+from quorate.cluster.client.operator_conversation import at_one_instant
 from quorate.cluster.client.result_types import Returned
 from quorate.cluster.client.schedule_calls import AsyncScheduleCalls
 from quorate.cluster.client.submitting.bulk_submit import BulkSubmit
@@ -324,7 +325,8 @@ class AsyncClient(AsyncLogMethods):
 
     async def machines(self) -> list[MachineView]:
         """Return each node's report on its host. See `Client.machines`."""
-        return await self._run(self._conversation.machines())
+        calls = map(self._conversation.machine, self._conversation.addresses)
+        return at_one_instant(await asyncio.gather(*map(self._run, calls)))
 
     async def members(self) -> list[MemberView]:
         """Return the voting and non-voting nodes of the Raft group. See `Client.members`."""

@@ -8,10 +8,10 @@ In the parameters, `verb` names the action to take, and `who` is the operator's 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from quorate.cluster.client.call_parts import key_parts
 from quorate.cluster.client.conversation import ATTEMPT_S, Conversation, Steps
@@ -47,6 +47,18 @@ SETTLED_TASKS_PER_CALL = 4000  # each call connects to Kafka, and waits for it a
 Answer = TypeVar("Answer")
 
 
+class TimedMachine(NamedTuple):
+    view: MachineView
+    received_s: float
+
+
+def at_one_instant(reports: Iterable[TimedMachine | None]) -> list[MachineView]:
+    """Return the views that were received, with their clocks adjusted to the time of the first response."""
+    received = [report for report in reports if report is not None]
+    first_s = min((report.received_s for report in received), default=0.0)
+    return [replace(view, now_ms=view.now_ms - round(1000 * (at_s - first_s))) for view, at_s in received]
+
+
 class OperatorConversation(Conversation):
     """A `Conversation` that also supports the operator calls."""
 
@@ -80,18 +92,13 @@ class OperatorConversation(Conversation):
             raise refused
         return answers
 
-    def machines(self) -> Steps[list[MachineView]]:
-        """Return the reports of all responding nodes, with their clocks adjusted to the time of the first response."""
-        call, answers, first_s = CALLS["Machine"], list[MachineView](), None
-        for address in self.addresses:
-            with suppress(Unavailable):
-                view: MachineView = value_of(
-                    call, (yield from self._report(address, "Machine", call.request(), call.attempt_s))
-                )
-                received_s = self.clock()
-                first_s = received_s if first_s is None else first_s
-                answers.append(replace(view, now_ms=view.now_ms - round(1000 * (received_s - first_s))))
-        return answers
+    def machine(self, address: str) -> Steps[TimedMachine | None]:
+        """Return one node's report on its host, or None if it does not respond. This can take seconds."""
+        call = CALLS["Machine"]
+        with suppress(Unavailable):
+            response = yield from self._report(address, "Machine", call.request(), call.attempt_s)
+            return TimedMachine(value_of(call, response), self.clock())
+        return None
 
     def _report(self, address: str, name: str, request: Any, timeout_s: float | None = None) -> Steps[Any]:
         """Ask a node for something that no other node knows."""

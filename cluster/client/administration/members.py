@@ -6,7 +6,10 @@ any node, and `ask_each` the answers of all nodes that respond.
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 from quorate.cluster.client.administration.blocking_calls import BlockingCalls
+from quorate.cluster.client.operator_conversation import at_one_instant
 from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView, WorkerView
 
 
@@ -38,7 +41,12 @@ class MemberMethods(BlockingCalls):
             One `MachineView` per node, with the clocks adjusted to the same instant so that they can be compared. Nodes
             that do not respond are omitted.
         """
-        return self._run(self._conversation.machines())
+        addresses = self._conversation.addresses
+        pool = ThreadPoolExecutor(len(addresses), thread_name_prefix="quorate-machines")
+        try:
+            return at_one_instant(pool.map(self._run, map(self._conversation.machine, addresses)))
+        finally:
+            pool.shutdown(wait=False)  # Ctrl-C does not wait for the nodes
 
     def lanes(self, *, with_reasons: bool = False) -> list[LanesView]:
         """Return each node's lanes and runners, and the cluster's backlog.

@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 
 import pytest
 from typer.testing import CliRunner
@@ -25,6 +26,7 @@ from quorate.cluster.values.views import DelayedPage
 from quorate.cluster.worker.node_list import NodeList
 from quorate.consensus import make_authority, make_node_certificate
 from quorate.executor.rpc import Access
+from tests.unit.cluster.members.test_diagnosis import WELL
 from tests.waiting import WITHIN_S
 
 pytestmark = pytest.mark.slow
@@ -39,6 +41,7 @@ class Machine:
     def __init__(self, stack, target=None):
         self.address, bound = free_addresses(2)
         self.may_answer, self.scans, self.report_s = threading.Event(), 0, 0.0
+        self.inspecting = threading.Barrier(1)
         self.may_answer.set()
         if target is None:
             server = ApiServer(self, bound)
@@ -55,6 +58,10 @@ class Machine:
 
     def output(self, key):
         time.sleep(self.report_s)
+
+    def machine(self, **_):
+        self.inspecting.wait(BELOW_SCAN_TIMEOUT_S)
+        return replace(WELL, node=self.address)
 
     def delayed(self, **_):
         self.scans += 1
@@ -112,6 +119,16 @@ def test_a_call_to_every_node_waits_for_a_busy_node(machines, connect):
     with connect(addresses(machines)) as client:
         client.output(1)
         assert client.failures == {}
+
+
+def test_the_nodes_inspect_their_machines_concurrently(machines, connect):
+    all_were_asked = threading.Barrier(2)
+    machines[1].die()
+    for machine in machines:
+        machine.inspecting = all_were_asked
+    with connect(addresses(machines)) as client:
+        assert [view.node for view in client.machines()] == [machines[0].address, machines[2].address]
+        assert list(client.failures) == [machines[1].address]
 
 
 def test_a_long_request_moves_on_when_its_node_dies(machines, connect):
