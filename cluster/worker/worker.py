@@ -14,7 +14,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from importlib import metadata
 from typing import Any
 
 import grpc
@@ -27,6 +26,7 @@ from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.manifest import Manifest, encode_manifest
 from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE
 from quorate.cluster.values.workers.send_queue import SendQueue
+from quorate.cluster.version import VERSION
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.cluster.worker.health import STARTING, Statuses, source_problem
 from quorate.cluster.worker.interface import WorkerExecutor
@@ -241,8 +241,7 @@ class Worker:
                 return
             self._epoch += 1
             held, manifest = session.runs.held(), self._manifest
-            version = metadata.version("quorate")
-            identity = protocol.PROTOCOL, self._name, version, self._secret, self._epoch
+            identity = protocol.PROTOCOL, self._name, VERSION, self._secret, self._epoch
             state = manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted]
             hello = protocol.Hello(*identity, *state, protocol.REVISION, session.number)
             connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic())

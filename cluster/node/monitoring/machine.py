@@ -8,7 +8,6 @@ import shutil
 import sys
 from collections.abc import Iterable
 from datetime import datetime
-from importlib import metadata
 from pathlib import Path
 
 import psutil
@@ -26,6 +25,7 @@ from quorate.cluster.node.recovery.takeover import is_minority, takeover_refusal
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
+from quorate.cluster.version import VERSION
 from quorate.consensus import ConsensusError, StoredLedger
 from quorate.executor.internal_api import ControlGroups
 
@@ -58,7 +58,7 @@ def inspect_machine(
     kafka_error, topics = _check_kafka(settings, nodes, min(timeout_s, KAFKA_TIMEOUT_S), is_running=is_running)
     return MachineView(
         node=settings.name,
-        version=metadata.version("quorate"),
+        version=VERSION,
         python=platform.python_version(),
         data_dir=str(settings.data_dir),
         disk_free_bytes=disk.free,

@@ -10,7 +10,6 @@ import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
-from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
 from quorate.cluster.node.flow.node_state import NodeContext
@@ -47,6 +46,7 @@ from quorate.cluster.values.views import (
     SourceView,
 )
 from quorate.cluster.values.workers.protocol import Reply
+from quorate.cluster.version import VERSION
 from quorate.consensus import KeyService
 from quorate.executor import ExecutorStatistics
 
@@ -125,7 +125,7 @@ class NodeViews:
             peer=settings.listen,
             api=settings.api,
             pid=os.getpid(),
-            version=metadata.version("quorate"),
+            version=VERSION,
             ready=not why_not_ready,
             why_not_ready=why_not_ready,
             leader=ledger_stats.leader,

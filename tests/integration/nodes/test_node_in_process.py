@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Iterator
+from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -66,6 +67,16 @@ def test_a_corrected_retry_searches_past_an_empty_page(
     key = next(key for key in tasks.keys if not next(client.dead(DeadFilter(keys=(key,)))).tasks)
     new_key = client.retry_dead(key, [str(tmp_path), str(tmp_path)])
     assert client.result(new_key, WITHIN_S) is None
+
+
+def test_a_node_reports_the_version_that_it_runs_after_another_is_installed(
+    client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    running = metadata.version("quorate")
+    (installed := tmp_path / "site" / "quorate-99.0.dist-info").mkdir(parents=True)
+    (installed / "METADATA").write_text("Name: quorate\nVersion: 99.0\n")
+    monkeypatch.syspath_prepend(installed.parent)
+    assert [view.version for view in (*client.nodes(), *client.machines())] == [running, running]
 
 
 def test_a_failed_start_leaves_no_thread(kafka: str, topic_prefix: str, tmp_path: Path) -> None:

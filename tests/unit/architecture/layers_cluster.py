@@ -10,6 +10,7 @@ LAYERS = (
         "cluster/atomic_files.py",
         "cluster/clocks.py",
         "cluster/stop_flag.py",
+        "cluster/version.py",
         "cluster/watched_thread.py",
     ),
     ("cluster/kafka/",),
